@@ -1,5 +1,5 @@
-//! [`Administrators`]: the clients that may administrate because of this node's configuration, and the text of
-//! refusals.
+//! [`Administrators`]: the clients that may administrate because of this node's configuration, and
+//! the text of refusals.
 //!
 //! Administration is everything that changes the cluster or reads past the ACLs of znodes: members,
 //! join tokens, backups, recordings, sessions, installing and activating recipes, and access
@@ -26,9 +26,9 @@ pub const SOCKET: &str = "admin.sock";
 
 /// The warning of a node whose cluster requires grants, and whose local clients need none for
 /// administration.
-pub const LOOPBACK_WARNING: &str = "grants are required, but every client on this node's machine can administer the \
-    cluster, and so can everyone behind a local proxy or tunnel that doesn't mark its requests as forwarded; set \
-    access.trust_loopback = false on every node";
+pub const LOOPBACK_WARNING: &str = "grants are required, but every client on this node's machine \
+    can administer the cluster, and so can everyone behind a local proxy or tunnel that doesn't \
+    mark its requests as forwarded; set access.trust_loopback = false on every node";
 
 /// The clients that may administrate through this node without a grant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,11 +56,12 @@ impl Administrators {
     /// Returns the error for a client without this permission. It lists every way to get the
     /// permission.
     pub fn refusal(&self, identities: &[Identity], permission: Permission) -> RequestError {
-        let who = best_identity(identities);
+        let client = best_identity(identities);
         let detail = format!(
-            "{who} has no permission {permission}; somebody with the permission access can give it: `quorate access grant {who} \
-             {permission}`. The super user (--auth) and the identities under access.admins in the configuration need no grant, \
-             and neither do clients on the node's own machine that connect with --endpoints unix:{}",
+            "{client} has no permission {permission}; a user with the permission access can give \
+             it: `quorate access grant {client} {permission}`. The super user (--auth) and the \
+             identities under access.admins in the configuration need no grant, and neither do \
+             clients on the node's own machine that connect with --endpoints unix:{}",
             self.socket.display()
         );
         RequestError::new(Code::NoAuth, detail)
@@ -70,23 +71,24 @@ impl Administrators {
 /// Returns the identity that describes a client best: the last one that it proved, else its
 /// address.
 fn best_identity(identities: &[Identity]) -> String {
-    let proven =
-        identities.iter().rfind(|who| !matches!(who.scheme.as_str(), "ip" | "world" | "super"));
+    let proven = identities
+        .iter()
+        .rfind(|identity| !matches!(identity.scheme.as_str(), "ip" | "world" | "super"));
     proven.or(identities.first()).map_or_else(|| "world:anyone".into(), without_secret)
 }
 
 /// Returns why a request was refused. `missing` is the grant that it lacks; `None` means that the
 /// ACL of `path` refuses it.
 pub fn explain(identities: &[Identity], missing: Option<&Grant>, path: &str) -> String {
-    let who = best_identity(identities);
+    let client = best_identity(identities);
     match missing {
         Some(Grant { permission, path }) => format!(
-            "{who} has no permission {permission} for {path}; ask an administrator for `quorate access grant {who} \
-             {permission} {path}`"
+            "{client} has no permission {permission} for {path}; ask an administrator for `quorate \
+             access grant {client} {permission} {path}`"
         ),
         None => format!(
-            "the ACL of {path} doesn't allow this for {who}; connect with credentials that the ACL names, or have it changed with \
-             `quorate acl set`"
+            "the ACL of {path} doesn't allow this for {client}; connect with credentials that the \
+             ACL names, or have it changed with `quorate acl set`"
         ),
     }
 }
@@ -104,14 +106,14 @@ mod tests {
 
     #[test]
     fn administration_without_a_grant_needs_a_listed_identity_the_super_user_or_the_socket() {
-        let who = administrators();
+        let client = administrators();
         let x509 = |subject: &str| [Identity::new("x509", subject)];
         let superuser = [of_credential("digest", b"super:secret").expect("well-formed")];
-        assert!(who.include(&Caller::default(), &x509("CN=ops,O=Example")));
-        assert!(!who.include(&Caller::default(), &x509("CN=billing")));
-        assert!(who.include(&Caller::default(), &superuser));
-        assert!(who.include(&Caller { operator: true, ..Caller::default() }, &[]));
-        assert!(Administrators { everybody: true, ..who }.include(&Caller::default(), &[]));
+        assert!(client.include(&Caller::default(), &x509("CN=ops,O=Example")));
+        assert!(!client.include(&Caller::default(), &x509("CN=billing")));
+        assert!(client.include(&Caller::default(), &superuser));
+        assert!(client.include(&Caller { operator: true, ..Caller::default() }, &[]));
+        assert!(Administrators { everybody: true, ..client }.include(&Caller::default(), &[]));
     }
 
     #[test]

@@ -139,11 +139,12 @@ pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, RequestError
         return Err(RequestError::new(
             Code::AuthFailed,
             format!(
-                "authentication scheme {scheme:?} is not supported here; supported: token, digest, and x509 by the \
-                 certificate of a TLS connection"
+                "authentication scheme {scheme:?} is not supported here; supported: token, digest, \
+                 and x509 by the certificate of a TLS connection"
             ),
         ));
     }
+
     let user_end = auth.iter().position(|&byte| byte == b':').filter(|&at| at > 0);
     let user = user_end.and_then(|at| std::str::from_utf8(&auth[..at]).ok());
     let Some(user) = user.filter(|user| user.len() <= limits::ACL_ID_MAX_BYTES / 2) else {
@@ -185,7 +186,8 @@ pub fn of_zookeeper(scheme: &str, auth: &[u8], caller: &Caller) -> Result<Identi
         _ => Err(RequestError::new(
             Code::AuthFailed,
             format!(
-                "authentication scheme {scheme:?} is not supported here; supported: token, digest, ip, x509"
+                "authentication scheme {scheme:?} is not supported here; supported: token, digest, \
+                 ip, x509"
             ),
         )),
     }
@@ -208,14 +210,14 @@ mod tests {
     fn zookeepers_rules_are_laxer() {
         let caller = Caller { address: "10.0.0.1:5".into(), ..Caller::default() };
         let of = |scheme: &str, auth: &[u8]| {
-            of_zookeeper(scheme, auth, &caller).map_err(|trouble| trouble.code)
+            of_zookeeper(scheme, auth, &caller).map_err(|error| error.code)
         };
         assert_eq!(
             of("digest", b"super:admin"),
             of_credential("digest", b"super:admin").map_err(|t| t.code)
         );
         assert_eq!(
-            of("digest", b"nobody").map(|who| who.id),
+            of("digest", b"nobody").map(|identity| identity.id),
             Ok("nobody:Nl7BemdfMnO8FsdHYa2D8s8HxZo=".into())
         );
         assert_eq!(of("ip", b"ignored"), Ok(Identity::new("ip", "10.0.0.1")));
@@ -251,7 +253,7 @@ mod tests {
             .collect::<Vec<_>>();
         assert_eq!(names, ["ip:10.0.0.1", "x509:CN=app,O=Example"]);
         for unfit in [String::new(), "x".repeat(limits::ACL_ID_MAX_BYTES + 1)] {
-            assert_eq!(with(&unfit).map_err(|trouble| trouble.code), Err(Code::AuthFailed));
+            assert_eq!(with(&unfit).map_err(|error| error.code), Err(Code::AuthFailed));
         }
     }
 
@@ -269,6 +271,7 @@ mod tests {
                 .expect("no certificate")
                 .len()
         };
+
         for local in ["127.0.0.1:9", "[::1]:9", "[::ffff:127.0.0.1]:9"] {
             for host in ["localhost", "LocalHost:9181", "127.0.0.2:1", "[::1]:9181", "0.0.0.0:9181"]
             {

@@ -166,6 +166,7 @@ impl PartialFrame {
         if self.reader.given_up.load(Ordering::Acquire) {
             return Poll::Ready(Err(FrameDropped));
         }
+
         let now = Instant::now();
         let mut all = self.account.all.lock();
         let Some(frame) = all.frames.get_mut(&self.number) else {
@@ -174,6 +175,7 @@ impl PartialFrame {
         if frame.arrived != arrived || frame.last_progress.is_none() {
             (frame.arrived, frame.last_progress) = (arrived, Some(now));
         }
+
         let limit = self.account.limit;
         if !all.has_room(self.number, limit) {
             all.give_up_stale(now);
@@ -182,6 +184,7 @@ impl PartialFrame {
             self.look_again = None;
             return Poll::Ready(Ok(()));
         }
+
         let Some(frame) = all.frames.get_mut(&self.number) else {
             return Poll::Ready(Err(FrameDropped));
         };
@@ -242,6 +245,6 @@ mod tests {
         }
         tokio::time::sleep(STALE).await;
         assert_eq!(more(&mut account.begin(60), 60), GOES_ON);
-        assert_eq!(more(&mut good, 20), GOES_ON, "nobody waits: a slow client has its time");
+        assert_eq!(more(&mut good, 20), GOES_ON, "no frame waits, so a slow client is not dropped");
     }
 }

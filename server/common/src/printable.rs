@@ -6,17 +6,18 @@
 
 use std::borrow::Cow;
 
-use x509_parser::time::ASN1Time;
+use time::OffsetDateTime;
 
 /// Whether a terminal interprets this character instead of showing it; some change the order of
 /// others.
-fn is_obeyed(letter: char) -> bool {
+fn is_interpreted(letter: char) -> bool {
     letter.is_control()
-        || matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(letter, '\u{200e}' | '\u{200f}')
+        || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn escaped(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
-    let is_unsafe = |letter: char| is_obeyed(letter) && !is_kept(letter);
+    let is_unsafe = |letter: char| is_interpreted(letter) && !is_kept(letter);
     if !text.contains(is_unsafe) {
         return text.into();
     }
@@ -41,7 +42,7 @@ pub fn line(text: &str) -> Cow<'_, str> {
 /// Escapes the remaining control characters in JSON as JSON does: its writers only escape those
 /// below U+0020.
 pub fn json(text: &str) -> Cow<'_, str> {
-    let is_unsafe = |letter: char| is_obeyed(letter) && letter != '\n';
+    let is_unsafe = |letter: char| is_interpreted(letter) && letter != '\n';
     if !text.contains(is_unsafe) {
         return text.into();
     }
@@ -53,10 +54,10 @@ pub fn json(text: &str) -> Cow<'_, str> {
 
 /// Formats a time in ms since 1970, such as `2026-12-20 16:24:09 UTC`.
 pub fn time(ms: i64) -> String {
-    let Ok(time) = ASN1Time::from_timestamp(ms.div_euclid(1_000)) else {
+    let Ok(time) = OffsetDateTime::from_unix_timestamp(ms.div_euclid(1_000)) else {
         return format!("{ms} ms after 1970");
     };
-    let time = time.to_datetime();
+
     format!("{} {:02}:{:02}:{:02} UTC", time.date(), time.hour(), time.minute(), time.second())
 }
 
@@ -65,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_terminal_obeys_is_shown_instead() {
+    fn what_a_terminal_interprets_is_escaped() {
         let title = "a\u{1b}]0;owned\u{7}b\nc\u{202e}d\u{9b}1m";
         assert_eq!(lines(title), "a\\u{1b}]0;owned\\u{7}b\nc\\u{202e}d\\u{9b}1m");
         assert_eq!(line("a\tb\r\n"), "a\\tb\\r\\n");

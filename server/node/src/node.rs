@@ -31,9 +31,9 @@ use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use quorate_common::{
     access,
+    counters::Meters,
     error::RequestError,
     listener::{self, Accepted},
-    meters::Meters,
     tls::{self, Tls},
 };
 use quorate_model::{Code, NodeId};
@@ -97,7 +97,7 @@ pub struct NodeContext {
     fatal: watch::Sender<Option<String>>,
     removed: watch::Sender<Option<String>>,
     notice: Mutex<Option<String>>,
-    becoming: tokio::sync::Mutex<()>,
+    identity_lock: tokio::sync::Mutex<()>,
     /// Whether the node is still reading its data.
     starting: AtomicBool,
     _lock: LockGuard,
@@ -109,7 +109,7 @@ pub type Shell = NodeContext;
 
 impl fmt::Debug for NodeContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shell").field("address", &self.address).finish_non_exhaustive()
+        f.debug_struct("NodeContext").field("address", &self.address).finish_non_exhaustive()
     }
 }
 
@@ -144,6 +144,7 @@ impl Starting {
             context.clone().resume(identity).await?;
             context.starting.store(false, Ordering::Relaxed);
         }
+
         let service = context.service.clone();
         let failing = Arc::downgrade(context);
         let closing = context.closing.clone();
@@ -179,32 +180,18 @@ impl Node {
     ///
     /// Errors: a busy port, an unusable directory: each in one sentence.
     pub async fn bind(options: NodeOptions, seams: Seams) -> Result<Starting, StartError> {
-        let unusable =
-            |what: String| move |error: io::Error| StartError::Unusable(format!("{what}: {error}"));
         let tls =
             Tls::load(&options.tls).map_err(|error| StartError::Unusable(error.to_string()))?;
+
         let own = [&options.listen_peer, &options.advertise.peer];
         let others = options.join.iter().any(|peer| !own.contains(&peer));
         let disk = seams.disk.clone();
         let dir = options.data.clone();
         let opened = seams.lanes.blocking(move || Directory::open(&*disk, &dir, others)).await;
         let Directory { lock, store, identity } = opened?;
-        let clients = seams.net.listen(&options.listen_client).await.map_err(unusable(format!(
-            "client address {} cannot be bound; is the port taken?",
-            options.listen_client
-        )))?;
-        let mut peers = seams.net.listen(&options.listen_peer).await.map_err(unusable(format!(
-            "peer address {} cannot be bound; is the port taken?",
-            options.listen_peer
-        )))?;
-        peers.keep_free(descriptors::reserved_from_peers(&options));
-        let old = match options.listen_zookeeper.as_str() {
-            "" => None,
-            address => Some(seams.net.listen(address).await.map_err(unusable(format!(
-                "ZooKeeper address {address} cannot be bound; is the port taken? (listen.zookeeper = \"\" turns this \
-                 port off)"
-            )))?),
-        };
+
+        let Listeners { clients, peers, zookeeper_listener } =
+            Listeners::bind(&options, &seams).await?;
         let address = Member {
             peer: advertised_or_bound(&options.advertise.peer, peers.local_addr()),
             client: advertised_or_bound(&options.advertise.client, clients.local_addr()),
@@ -215,8 +202,9 @@ impl Node {
                 raft::Identity { cluster: identity.cluster, id: identity.node }
             });
         if let Some(identity) = identity.as_ref().filter(|identity| identity.lost.is_none()) {
-            certified(&tls, identity.node).map_err(StartError::Unusable)?;
+            check_peer_certificate(&tls, identity.node).map_err(StartError::Unusable)?;
         }
+
         let context = Arc::new_cyclic(|context: &std::sync::Weak<NodeContext>| NodeContext {
             service: PeerService::new(
                 Arc::new(admin::service::PeerCalls::new(context.clone())),
@@ -229,7 +217,7 @@ impl Node {
             seams,
             store,
             address,
-            zookeeper: old.as_ref().map(|listener| listener.local_addr()),
+            zookeeper: zookeeper_listener.as_ref().map(|listener| listener.local_addr()),
             active: ArcSwapOption::empty(),
             meters: Arc::default(),
             tasks: Mutex::new(JoinSet::new()),
@@ -237,78 +225,17 @@ impl Node {
             fatal: watch::Sender::new(None),
             removed: watch::Sender::new(None),
             notice: Mutex::default(),
-            becoming: tokio::sync::Mutex::default(),
+            identity_lock: tokio::sync::Mutex::default(),
             starting: AtomicBool::new(identity.is_some()),
             _lock: lock,
         });
-        let failing = Arc::downgrade(&context);
-        let failed = move |why| {
-            if let Some(context) = failing.upgrade() {
-                context.fail(why);
-            }
-        };
-        let audit = context.meters.audit.open(&context.options.audit, failed);
-        audit.map_err(unusable("the audit log can't be written (audit.file)".into()))?;
-        let traces =
-            context.meters.traces.start(&context.options.traces, context.address.client.clone());
-        if let Some(exporter) = traces
-            .map_err(|why| StartError::Unusable(format!("traces.endpoint can't be used: {why}")))?
-        {
-            context.spawn(exporter.run());
+
+        context.start_audit_and_traces()?;
+        context.serve_native(clients).await;
+        if let Some(listener) = zookeeper_listener {
+            context.serve_zookeeper(listener);
         }
-        let reserved = descriptors::reserved_from_clients(&context.options);
-        let accepted = listener::connections(
-            clients,
-            context.tls.client(),
-            tls::ApplicationProtocol::Http2,
-            context.meters.clone(),
-            reserved,
-        );
-        let socket = context.options.data.join(access::SOCKET);
-        let operators = match context.seams.net.listen_local(&socket).await {
-            Ok(operators) => listener::connections(
-                operators,
-                None,
-                tls::ApplicationProtocol::Http2,
-                context.meters.clone(),
-                0,
-            )
-            .map(|accepted| accepted.map(Accepted::from_admin_socket))
-            .boxed(),
-            Err(error) => {
-                tracing::warn!(
-                    target: LOG_TARGET,
-                    socket = %socket.display(),
-                    %error,
-                    "there is no socket for administration on this machine"
-                );
-                futures::stream::empty().boxed()
-            }
-        };
-        let (parted, parting) =
-            listener::part(futures::stream::select(Box::pin(accepted), operators));
-        context.spawn(parting);
-        let shell_of = Arc::downgrade(&context);
-        context.spawn(plain::serve(parted.frames, move || {
-            let context = shell_of.upgrade().ok_or(Code::Closing)?;
-            Ok(context.require_active()?.native.clone())
-        }));
-        context.spawn(admin::service::serve_clients(context.clone(), parted.others));
-        if let Some(listener) = old {
-            let limit = context.options.zookeeper.max_client_cnxns;
-            let shell_of = Arc::downgrade(&context);
-            let service = move || Some(shell_of.upgrade()?.active()?.zookeeper.clone());
-            let accepted = listener::connections(
-                listener,
-                context.tls.client(),
-                tls::ApplicationProtocol::ZooKeeper,
-                context.meters.clone(),
-                reserved,
-            );
-            let accepted = accepted
-                .map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
-            context.spawn(zookeeper::serve(accepted, limit, service));
-        }
+
         if context.tls.is_on() {
             let watched = context.clone();
             context.spawn(async move { watched.tls.watch().await });
@@ -330,12 +257,12 @@ impl Node {
     /// Resolves with a sentence when the node must not go on: the process then exits with a
     /// failure.
     pub async fn failed(&self) -> String {
-        next_sentence(self.context.fatal.subscribe()).await
+        wait_for_reason(self.context.fatal.subscribe()).await
     }
 
     /// Resolves with a sentence when the cluster has removed this node: it may then be drained.
     pub async fn removed(&self) -> String {
-        next_sentence(self.context.removed.subscribe()).await
+        wait_for_reason(self.context.removed.subscribe()).await
     }
 
     /// Stops the node cleanly: it hands leadership over, sends clients to other nodes, and flushes
@@ -355,6 +282,7 @@ impl Node {
                 })
                 .await;
             }
+
             self.context.closing.cancel();
             // Each connection is notified and closes itself; wait for them, but not beyond the
             // deadline.
@@ -384,14 +312,136 @@ impl Drop for Node {
     }
 }
 
-async fn next_sentence(mut sentence: watch::Receiver<Option<String>>) -> String {
+async fn wait_for_reason(mut reason: watch::Receiver<Option<String>>) -> String {
     loop {
-        if let Some(sentence) = sentence.borrow_and_update().clone() {
-            return sentence;
+        if let Some(reason) = reason.borrow_and_update().clone() {
+            return reason;
         }
-        if sentence.changed().await.is_err() {
+        if reason.changed().await.is_err() {
             return "the node ended".into();
         }
+    }
+}
+
+/// The bound ports of a node.
+struct Listeners {
+    clients: Box<dyn Listener>,
+    peers: Box<dyn Listener>,
+    /// `None` if the ZooKeeper port is turned off.
+    zookeeper_listener: Option<Box<dyn Listener>>,
+}
+
+impl Listeners {
+    async fn bind(options: &NodeOptions, seams: &Seams) -> Result<Self, StartError> {
+        let clients = seams.net.listen(&options.listen_client).await.map_err(unusable(format!(
+            "client address {} cannot be bound; is the port taken?",
+            options.listen_client
+        )))?;
+        let mut peers = seams.net.listen(&options.listen_peer).await.map_err(unusable(format!(
+            "peer address {} cannot be bound; is the port taken?",
+            options.listen_peer
+        )))?;
+        peers.keep_free(descriptors::reserved_from_peers(options));
+
+        let zookeeper_listener = match options.listen_zookeeper.as_str() {
+            "" => None,
+            address => Some(seams.net.listen(address).await.map_err(unusable(format!(
+                "ZooKeeper address {address} cannot be bound; is the port taken? (listen.zookeeper \
+                 = \"\" turns this port off)"
+            )))?),
+        };
+
+        Ok(Self { clients, peers, zookeeper_listener })
+    }
+}
+
+/// Returns the conversion of an I/O error to a [`StartError`] that begins with `what`.
+fn unusable(what: String) -> impl FnOnce(io::Error) -> StartError {
+    move |error| StartError::Unusable(format!("{what}: {error}"))
+}
+
+impl NodeContext {
+    /// Opens the audit log, and starts the export of traces if a collector is set.
+    fn start_audit_and_traces(self: &Arc<Self>) -> Result<(), StartError> {
+        let failing = Arc::downgrade(self);
+        let failed = move |why| {
+            if let Some(context) = failing.upgrade() {
+                context.fail(why);
+            }
+        };
+        let audit = self.meters.audit.open(&self.options.audit, failed);
+        audit.map_err(unusable("the audit log can't be written (audit.file)".into()))?;
+
+        let traces = self.meters.traces.start(&self.options.traces, self.address.client.clone());
+        if let Some(exporter) = traces
+            .map_err(|why| StartError::Unusable(format!("traces.endpoint can't be used: {why}")))?
+        {
+            self.spawn(exporter.run());
+        }
+
+        Ok(())
+    }
+
+    /// Serves plain frames and gRPC on the client port and on the admin socket.
+    async fn serve_native(self: &Arc<Self>, clients: Box<dyn Listener>) {
+        let reserved = descriptors::reserved_from_clients(&self.options);
+        let accepted = listener::connections(
+            clients,
+            self.tls.client(),
+            tls::ApplicationProtocol::Http2,
+            self.meters.clone(),
+            reserved,
+        );
+
+        let socket = self.options.data.join(access::SOCKET);
+        let operators = match self.seams.net.listen_local(&socket).await {
+            Ok(operators) => listener::connections(
+                operators,
+                None,
+                tls::ApplicationProtocol::Http2,
+                self.meters.clone(),
+                0,
+            )
+            .map(|accepted| accepted.map(Accepted::from_admin_socket))
+            .boxed(),
+            Err(error) => {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    socket = %socket.display(),
+                    %error,
+                    "there is no socket for administration on this machine"
+                );
+                futures::stream::empty().boxed()
+            }
+        };
+
+        let (split, splitting) =
+            listener::split_by_protocol(futures::stream::select(Box::pin(accepted), operators));
+        self.spawn(splitting);
+        let weak = Arc::downgrade(self);
+        self.spawn(plain::serve(split.frames, move || {
+            let context = weak.upgrade().ok_or(Code::Closing)?;
+            Ok(context.require_active()?.native.clone())
+        }));
+        self.spawn(admin::service::serve_clients(self.clone(), split.others));
+    }
+
+    /// Serves the ZooKeeper port.
+    fn serve_zookeeper(self: &Arc<Self>, listener: Box<dyn Listener>) {
+        let reserved = descriptors::reserved_from_clients(&self.options);
+        let limit = self.options.zookeeper.max_client_cnxns;
+        let weak = Arc::downgrade(self);
+        let service = move || Some(weak.upgrade()?.active()?.zookeeper.clone());
+        let accepted = listener::connections(
+            listener,
+            self.tls.client(),
+            tls::ApplicationProtocol::ZooKeeper,
+            self.meters.clone(),
+            reserved,
+        );
+        let accepted = accepted
+            .map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
+        self.spawn(zookeeper::serve(accepted, limit, service));
     }
 }
 
@@ -406,7 +456,7 @@ enum Withdrawal {
 
 /// Checks that the other nodes will accept this node's certificate for that member. The error says
 /// why not.
-fn certified(tls: &Tls, node: NodeId) -> Result<(), String> {
+fn check_peer_certificate(tls: &Tls, node: NodeId) -> Result<(), String> {
     let Some(certificate) = tls.peer().map(|endpoint| endpoint.certificate()) else {
         return Ok(());
     };
@@ -414,7 +464,8 @@ fn certified(tls: &Tls, node: NodeId) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "tls.peer.cert is for {}, and this is node {node}: make one with `quorate cert node --id {}`",
+        "tls.peer.cert is for {}, and this is node {node}: make one with `quorate cert node --id \
+         {}`",
         tls::members(&certificate),
         node.0 % tls::MEMBERS_MAX
     ))
@@ -536,7 +587,7 @@ impl NodeContext {
     /// Errors: disk I/O; `BadArguments` if the node's certificate is for another member. Then
     /// nothing was promised.
     pub async fn promise(self: &Arc<Self>, identity: Identity) -> Result<(), RequestError> {
-        certified(&self.tls, identity.node)
+        check_peer_certificate(&self.tls, identity.node)
             .map_err(|why| RequestError::new(Code::BadArguments, why))?;
         self.save(&identity).await.map_err(|error| {
             RequestError::new(
@@ -556,19 +607,25 @@ impl NodeContext {
     }
 
     /// Sets why the node waits; logged if the sentence is new.
-    pub fn set_notice(&self, sentence: Option<String>) {
+    pub fn set_notice(&self, reason: Option<String>) {
         let mut notice = self.notice.lock();
-        if *notice != sentence {
-            if let Some(sentence) = &sentence {
-                tracing::warn!(target: LOG_TARGET, "{sentence}");
+        if *notice != reason {
+            if let Some(reason) = &reason {
+                tracing::warn!(target: LOG_TARGET, "{reason}");
             }
-            *notice = sentence;
+            *notice = reason;
         }
     }
 
     /// Locked while this node takes or gives up an identity, so that two promises cannot overlap.
+    pub fn identity_lock(&self) -> &tokio::sync::Mutex<()> {
+        &self.identity_lock
+    }
+
+    /// The name of [`Self::identity_lock`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `identity_lock`")]
     pub fn becoming(&self) -> &tokio::sync::Mutex<()> {
-        &self.becoming
+        self.identity_lock()
     }
 
     /// Runs work that must not be left half done, even if the caller stops waiting. Only the end of
@@ -618,16 +675,17 @@ impl NodeContext {
     /// Errors: all that is not damage; damage of a node that knows no other member.
     async fn resume(self: Arc<Self>, identity: Identity) -> Result<(), StartError> {
         if identity.lost.is_some() {
-            return self.lose(identity).await;
+            return self.set_data_aside(identity).await;
         }
         match self.clone().activate(identity.clone()).await {
             Err(StartError::Damaged(why))
                 if identity.members.iter().any(|(node, _)| *node != identity.node) =>
             {
-                self.lose(Identity { lost: Some(why), ..identity }).await
+                self.set_data_aside(Identity { lost: Some(why), ..identity }).await
             }
             Err(StartError::Damaged(why)) => Err(StartError::Damaged(format!(
-                "{why}; it has no other member to ask: `quorate snapshot restore` makes a new cluster from a backup"
+                "{why}; it has no other member to ask: `quorate snapshot restore` makes a new \
+                 cluster from a backup"
             ))),
             done => done,
         }
@@ -635,15 +693,16 @@ impl NodeContext {
 
     /// Marks the identity as lost, then sets the files aside: in this order, so that no crash
     /// leaves a node that votes without its log.
-    async fn lose(self: &Arc<Self>, identity: Identity) -> Result<(), StartError> {
+    async fn set_data_aside(self: &Arc<Self>, identity: Identity) -> Result<(), StartError> {
         let unusable = |error: io::Error| {
             StartError::Unusable(format!(
                 "node {} lost its data ({}), and what is left in {} cannot be set aside: {error}",
                 identity.node,
-                identity.lost.as_deref().unwrap_or("nobody noted why"),
+                identity.lost.as_deref().unwrap_or("no reason was stored"),
                 self.options.data.display()
             ))
         };
+
         self.save(&identity).await.map_err(unusable)?;
         let aside = |context: &Self| {
             set_aside(&*context.seams.disk, &context.options.data, "damaged", &DATA[1..])
@@ -669,8 +728,8 @@ impl NodeContext {
     }
 
     /// Reports that the cluster has removed this node.
-    pub fn leave(&self, sentence: String) {
-        self.removed.send_replace(Some(sentence));
+    pub fn leave(&self, reason: String) {
+        self.removed.send_replace(Some(reason));
     }
 
     /// Stops the services and gives the identity up, because this node's state differs from that of
@@ -687,8 +746,9 @@ impl NodeContext {
     }
 
     async fn withdraw(self: &Arc<Self>, why: String, reason: Withdrawal) {
-        let _becoming = self.becoming.lock().await;
+        let _identity_lock = self.identity_lock.lock().await;
         let Some(active) = self.active.swap(None) else { return };
+
         active.closing.cancel();
         let deadline = Instant::now() + Duration::from_secs(1);
         while active.registry.count() > 0 && Instant::now() < deadline {
@@ -696,16 +756,18 @@ impl NodeContext {
         }
         active.tasks.lock().abort_all();
         active.handle.shutdown().await;
+
         let differs = reason == Withdrawal::StateDiffers;
         let mismatches = active.identity.mismatches.saturating_add(u8::from(differs));
         // The identity on disk has the latest members.
         let stored = self.identity().ok().flatten().unwrap_or_else(|| active.identity.clone());
         let lost = Identity { lost: Some(why.clone()), mismatches, ..stored };
-        if let Err(error) = self.lose(lost).await {
+        if let Err(error) = self.set_data_aside(lost).await {
             self.fail(error.to_string());
         } else if differs && mismatches > 1 {
             self.fail(format!(
-                "{why}; the node was replaced before for the same reason: check this machine's memory and disk"
+                "{why}; the node was replaced before for the same reason: check this machine's \
+                 memory and disk"
             ));
         }
     }
@@ -733,6 +795,7 @@ impl NodeContext {
     pub async fn info(&self) -> Info {
         let identity = self.identity().ok().flatten();
         let active = self.active();
+
         let alive = active.as_ref().is_some_and(|active| {
             active.handle.leadership().borrow().leader.is_some() || active.handle.zxid().0 > 0
         });
@@ -746,6 +809,7 @@ impl NodeContext {
                 .collect()
         });
         let promised = identity.as_ref().map_or_else(Vec::new, |identity| identity.members.clone());
+
         Info {
             cluster: identity.as_ref().map(|identity| identity.cluster),
             node: identity.as_ref().map(|identity| identity.node),
@@ -775,18 +839,20 @@ impl NodeContext {
                 && let Some(context) = context.upgrade()
             {
                 context.fail(
-                    "a task that the node needs has panicked; start the node again, and report what it printed".into(),
+                    "a task that the node needs has panicked; start the node again, and report \
+                     what it printed"
+                        .into(),
                 );
             }
         }
     }
 
     /// Stops the node: the process exits with this sentence.
-    pub fn fail(&self, sentence: String) {
+    pub fn fail(&self, reason: String) {
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
             if first {
-                *fatal = Some(sentence);
+                *fatal = Some(reason);
             }
             first
         });
@@ -798,7 +864,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zookeepers_clients_are_told_where_they_reach_it() {
+    fn zookeepers_clients_get_an_address_that_they_can_reach() {
         assert_eq!(reachable_address("", "127.0.0.1:2181", "db1:2381"), "127.0.0.1:2181");
         assert_eq!(reachable_address("", "0.0.0.0:2181", "db1:2381"), "db1:2181");
         assert_eq!(reachable_address("", "[::]:2181", "[fd00::1]:2381"), "[fd00::1]:2181");

@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use quorate_model::NodeId;
 
 use crate::{
     Consensus, SnapshotPolicy,
@@ -81,6 +82,16 @@ fn purge_upto(facts: Facts, policy: SnapshotPolicy) -> Option<u64> {
     (upto > facts.purged).then_some(upto)
 }
 
+/// Logs that the log has begun to wait for a resource, or with `None` that it continues.
+fn log_shortage(node: NodeId, shortage: Option<String>) {
+    match shortage {
+        Some(reason) => {
+            tracing::error!(target: LOG_TARGET, %node, %reason, "the log waits for its next segment")
+        }
+        None => tracing::warn!(target: LOG_TARGET, %node, "the log continues"),
+    }
+}
+
 /// Runs until the node stops.
 pub(super) async fn run(
     raft: Consensus,
@@ -92,27 +103,32 @@ pub(super) async fn run(
     let published = snapshots.published();
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     let mut bytes_at_snapshot = 0;
     let mut newest = 0;
     let mut last_logged = 0;
     let mut seen = 0;
     let mut quiet_periods = 0u32;
     let mut waits = false;
+
     loop {
         tick.tick().await;
         let Some(log) = log.upgrade() else { return };
+
         let (snapshot, length) = store.newest().map_or((0, 0), |s| (s.last().index, s.length()));
         let bytes = published.bytes.load(Ordering::Relaxed);
         if snapshot != newest {
             newest = snapshot;
             bytes_at_snapshot = bytes;
         }
+
         let Ok(purged) = LogStore::new(log.clone(), published.clone()).purged() else { return };
         let purged = purged.map_or(0, |id| id.index);
         let applied = *published.applied.borrow();
         let quiet = applied.saturating_sub(seen) <= QUIET_ENTRIES;
         quiet_periods = if quiet { quiet_periods.saturating_add(1) } else { 0 };
         seen = applied;
+
         let facts = Facts {
             applied,
             snapshot,
@@ -126,28 +142,19 @@ pub(super) async fn run(
             low: store.disk_space().is_low(),
             shrunk_bytes: length.saturating_sub(snapshots.next_bytes()),
         };
+
         let shortage = log.wal.waits_for();
         if waits != shortage.is_some() {
             waits = shortage.is_some();
-            match shortage {
-                Some(reason) => {
-                    tracing::error!(
-                        target: LOG_TARGET,
-                        node = %published.node,
-                        %reason,
-                        "the log waits for its next segment"
-                    )
-                }
-                None => {
-                    tracing::warn!(target: LOG_TARGET, node = %published.node, "the log continues")
-                }
-            }
+            log_shortage(published.node, shortage);
         }
+
         if facts.low && store.older_bytes() + log.wal.spare_bytes() > 0 {
             store.remove_older(move || log.wal.remove_spares());
         } else {
             drop(log);
         }
+
         let trigger = raft.trigger();
         // Both in the same round: under load a snapshot is always due, and must not delay the
         // purge.
@@ -160,14 +167,28 @@ pub(super) async fn run(
             // at `info`.
             if upto >= last_logged + policy.entries {
                 last_logged = upto;
-                tracing::info!(target: LOG_TARGET, %node, upto, snapshot = facts.snapshot, "log purged");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    %node,
+                    upto,
+                    snapshot = facts.snapshot,
+                    "log purged"
+                );
             } else {
-                tracing::debug!(target: LOG_TARGET, %node, upto, snapshot = facts.snapshot, "log purged");
+                tracing::debug!(
+                    target: LOG_TARGET,
+                    %node,
+                    upto,
+                    snapshot = facts.snapshot,
+                    "log purged"
+                );
             }
         }
+
         if snapshot_is_due(facts, policy) {
             snapshots.due();
         }
+
         // openraft must learn of the newest snapshot.
         let known = raft.data_metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
         if known < snapshot && trigger.snapshot().await.is_err() {
@@ -202,7 +223,7 @@ mod tests {
     };
 
     #[test]
-    fn snapshot_is_due_by_entries_or_bytes_but_never_without_news() {
+    fn snapshot_is_due_by_entries_or_bytes_but_never_without_new_entries() {
         assert!(!snapshot_is_due(FACTS, POLICY));
         assert!(snapshot_is_due(Facts { applied: 550, ..FACTS }, POLICY));
         assert!(snapshot_is_due(Facts { fresh_bytes: 1100, ..FACTS }, POLICY));

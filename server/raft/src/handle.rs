@@ -1,4 +1,5 @@
-//! [`Handle`]: the interface to consensus for the rest of the server: proposing, waiting, reading and administration.
+//! [`Handle`]: the interface to consensus for the rest of the server: proposing, waiting, reading
+//! and administration.
 
 use std::sync::atomic::{
     AtomicUsize,
@@ -27,7 +28,7 @@ use crate::{
     recorded::{RECORD_TRIES, Recorded, entries_of},
     snapshot_store::{SnapshotFile, Store},
     snapshots::Snapshots,
-    state_machine::{ApplyLane, Published},
+    state_machine::{ApplyWorker, Published},
     status::{Leadership, Metrics},
     types::{self, Report, Types},
 };
@@ -35,7 +36,7 @@ use crate::{
 pub(super) struct Inner {
     pub(super) identity: Identity,
     pub(super) raft: Consensus,
-    pub(super) lane: ApplyLane,
+    pub(super) apply_worker: ApplyWorker,
     pub(super) published: Arc<Published>,
     pub(super) store: Store,
     pub(super) snapshots: Arc<Snapshots>,
@@ -96,18 +97,18 @@ impl Handle {
     /// Returns a view of the state at `zxid` or later. `None`: there is none yet; wait for
     /// [`Handle::viewed`] to change.
     pub fn view(&self, zxid: Zxid) -> Option<Guard<Arc<View>>> {
-        self.inner.lane.view(zxid)
+        self.inner.apply_worker.view(zxid)
     }
 
     /// Returns the newest view. It may be old: compare its zxid with [`Handle::zxid`].
     pub fn newest_view(&self) -> Guard<Arc<View>> {
-        self.inner.lane.newest_view()
+        self.inner.apply_worker.newest_view()
     }
 
     /// Returns the zxid of the newest view, and its changes. Views are created only when a reader
     /// requests one.
     pub fn viewed(&self) -> watch::Receiver<Zxid> {
-        self.inner.lane.viewed()
+        self.inner.apply_worker.viewed()
     }
 
     /// Requests a view of the entries that are applied next.
@@ -133,7 +134,7 @@ impl Handle {
 
     /// Runs `f` on the apply thread between two batches; never if the node is stopping.
     pub fn on_state(&self, f: Box<dyn FnOnce(&State) + Send>) {
-        self.inner.lane.on_state(f);
+        self.inner.apply_worker.on_state(f);
     }
 
     /// Returns the feature level of what this node has applied. The cluster's level may be higher,
@@ -172,9 +173,14 @@ impl Handle {
             // Forwarded bytes may come from a broken peer. Bytes that would stop every node at
             // apply, or the log at append, must not enter the log.
             if !codec::looks_like_command(&bytes) || bytes.len() > PAYLOAD_MAX_BYTES {
-                tracing::error!(target: LOG_TARGET, bytes = bytes.len(), "a proposal is not a command; it is dropped");
+                tracing::error!(
+                    target: LOG_TARGET,
+                    bytes = bytes.len(),
+                    "a proposal is not a command; it is dropped"
+                );
                 continue;
             }
+
             if let Err(reason) = self.check_feature_level(&bytes) {
                 tracing::warn!(
                     target: LOG_TARGET,
@@ -183,6 +189,7 @@ impl Handle {
                 );
                 continue;
             }
+
             let mut write = self.inner.raft.write(Payload(bytes)).with_leader(term);
             if n + 1 == last {
                 let lost = self.inner.lost.clone();
@@ -199,6 +206,7 @@ impl Handle {
                     },
                 )));
             }
+
             // Sending is ready at once unless the queue is full. `unconstrained`, because a task
             // that has used up its budget would look the same.
             let sent = tokio::task::unconstrained(write.into_future()).now_or_never();
@@ -247,13 +255,15 @@ impl Handle {
             }
             Err(RaftError::Fatal(fatal)) => return Err(closed(fatal)),
         };
+
         let acknowledgements = self.inner.peers.acknowledgements();
         let groups = self.voter_groups();
         if acknowledgements.since(term, &groups) >= Some(started) {
             return Ok(index);
         }
+
         // Rare: the answers that openraft counted as the quorum are older than the read
-        // (`heard.rs`). Wait for the next heartbeat.
+        // (`acknowledgements.rs`). Wait for the next heartbeat.
         let limit = self.longest_election();
         let mut leadership = self.leadership();
         tokio::select! { biased;
@@ -262,7 +272,9 @@ impl Handle {
                 Ok(now) => Err(Error::NotLeader(now.leader)),
                 Err(_) => Err(Error::Closed("while a quorum was asked".into())),
             },
-            () = tokio::time::sleep(limit) => Err(Error::NoQuorum(format!("no quorum answers within {} ms", limit.as_millis()))),
+            () = tokio::time::sleep(limit) => {
+                Err(Error::NoQuorum(format!("no quorum answers within {} ms", limit.as_millis())))
+            }
         }
     }
 
@@ -291,6 +303,7 @@ impl Handle {
             |now: &openraft::RaftMetrics<Types>| now.cluster_committed.map(|id| id.index);
         let is_recovered =
             |now: &_| committed(now).is_some() && committed(now) >= now.last_log_index.min(tail);
+
         let now = self.inner.raft.wait(None).metrics(is_recovered, "recovered").await;
         let target = committed(&now.map_err(|e| Error::Closed(e.to_string()))?);
         let mut applied = self.applied();
@@ -346,6 +359,7 @@ impl Handle {
             // Read before the state, so that no snapshot is newer than the state.
             let starts: Vec<Option<StoredSnapshot>> =
                 std::iter::once(None).chain(self.snapshots().into_iter().map(Some)).collect();
+
             let (sender, receiver) = tokio::sync::oneshot::channel();
             self.on_state(Box::new(move |state| {
                 let _ = sender.send((state.last_zxid(), state.zxid_base(), state.digest()));
@@ -356,6 +370,7 @@ impl Handle {
                     "nothing was applied yet, so there is nothing to record".into(),
                 ));
             };
+
             let log = self.inner.log.upgrade().ok_or_else(closed)?;
             for snapshot in starts {
                 let first = snapshot.as_ref().map_or(0, |snapshot| snapshot.index() + 1);
@@ -366,6 +381,7 @@ impl Handle {
                 }
             }
         }
+
         Err(Error::Refused("the log is purged faster than it can be read; try again".into()))
     }
 
@@ -388,13 +404,13 @@ impl Handle {
     /// Changes the state without a log entry, as a bug or broken memory would.
     #[cfg(feature = "testing")]
     pub fn tamper(&self, f: Box<dyn FnOnce(&mut State) + Send>) {
-        self.inner.lane.tamper(f);
+        self.inner.apply_worker.tamper(f);
     }
 
     /// Stops this node because of an error that another module found (a digest that differs from
     /// the majority's).
-    pub fn fail(&self, sentence: String) {
-        self.inner.published.fail(sentence);
+    pub fn fail(&self, reason: String) {
+        self.inner.published.fail(reason);
     }
 
     /// Stops consensus and waits until the log is closed, 5 s at most. Idempotent.
@@ -408,7 +424,10 @@ impl Handle {
         let mut closed = self.inner.closed.clone();
         // Nothing is ever sent: the channel closes when the log is dropped.
         if tokio::time::timeout(Duration::from_secs(5), closed.changed()).await.is_err() {
-            tracing::warn!(target: LOG_TARGET, "the log is still in use 5 s after consensus was stopped");
+            tracing::warn!(
+                target: LOG_TARGET,
+                "the log is still in use 5 s after consensus was stopped"
+            );
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Error, Handle, Member,
-    tests::{Node, PATIENCE, World, cluster, leader, write},
+    tests::{DEADLINE, Node, World, cluster, leader, write},
 };
 
 /// The system's TCP, which also counts refused connections.
@@ -75,8 +75,9 @@ async fn wait_for_members(handle: &Handle, voters: &[u64], learners: &[u64]) {
     let expected = |votes: bool| -> BTreeSet<NodeId> {
         (if votes { voters } else { learners }).iter().copied().map(NodeId).collect()
     };
+
     let mut server = handle.inner.raft.server_metrics();
-    let waited = timeout(PATIENCE, async {
+    let waited = timeout(DEADLINE, async {
         use openraft::async_runtime::WatchReceiver;
         loop {
             server.borrow_and_update();
@@ -94,6 +95,7 @@ async fn wait_for_members(handle: &Handle, voters: &[u64], learners: &[u64]) {
             server.changed().await.expect("consensus goes on");
         }
     });
+
     assert!(waited.await.is_ok(), "{:?}", handle.membership());
 }
 
@@ -150,7 +152,7 @@ async fn a_transfer_that_fails_leaves_a_cluster_that_elects_again() {
 
     let mut leadership = first.handle().leadership();
     let again =
-        timeout(PATIENCE, leadership.wait_for(|now| now.is_leader && now.term > term)).await;
+        timeout(DEADLINE, leadership.wait_for(|now| now.is_leader && now.term > term)).await;
     again.expect("it leads again").unwrap();
     write(&first, 10..20).await;
 }

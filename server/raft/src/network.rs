@@ -234,12 +234,16 @@ impl Peers {
                 reason: error.to_string(),
             });
         }
+
         let shared = self.shared.clone();
         let at = address.to_owned();
         let client = connect(move || {
             let shared = shared.clone();
             let at = at.clone();
-            async move { shared.in_time(&at, shared.dial(&at, member)).await.map(|(stream, _)| stream) }
+            async move {
+                let (stream, _) = shared.in_time(&at, shared.dial(&at, member)).await?;
+                Ok(stream)
+            }
         });
         self.call_with(client, address.to_owned(), NodeId(0), kind, data, limit).await
     }
@@ -451,7 +455,7 @@ fn timeout_error(peer: String, limit: Duration) -> PeerError {
 
 fn failed(peer: &str, status: &Status) -> PeerError {
     let peer = peer.to_owned();
-    let reason = sentence(status);
+    let reason = root_cause(status);
     match status.code() {
         tonic::Code::Unavailable
         | tonic::Code::Unknown
@@ -463,7 +467,7 @@ fn failed(peer: &str, status: &Status) -> PeerError {
 
 /// Returns the innermost cause: tonic's own message for a refused connection is only "transport
 /// error".
-fn sentence(status: &Status) -> String {
+fn root_cause(status: &Status) -> String {
     let mut cause: &dyn std::error::Error = status;
     while let Some(next) = cause.source() {
         cause = next;
@@ -585,10 +589,12 @@ impl Connection {
             Offered::From(from) => from,
             Offered::HigherVote(vote) => return Ok(SnapshotResponse::new(vote.into())),
         };
+
         let head = frame(kind::OFFER, codec::encode(&offer));
         let hello = frame(kind::HELLO, self.peers.hello(self.to));
         let progress = Arc::new(Mutex::new(Instant::now()));
         let last_read = progress.clone();
+
         let chunks = stream::unfold((file, from), move |(file, at)| {
             // The peer accepts the next chunk when it has buffer space, which it has once earlier
             // chunks are on its disk.
@@ -605,6 +611,7 @@ impl Connection {
             }
         });
         let frames = stream::iter([hello, head]).chain(chunks);
+
         let mut client = self.peers.client(self.to, Purpose::Snapshot);
         let peer = format!("node {}", self.to);
         let reply = tokio::select! {
@@ -620,6 +627,7 @@ impl Connection {
                 return Err(rpc_error(PeerError::Timeout { peer, limit_ms }));
             }
         };
+
         let vote: codec::Ballot =
             codec::decode("snapshot reply", &reply.into_inner().data).map_err(local)?;
         Ok(SnapshotResponse::new(vote.into()))
@@ -685,6 +693,7 @@ impl RaftNetworkV2<Types> for Connection {
                 self.peers.lost(self.to, &error);
                 return Err(rpc_error(error));
             }
+
             let input = stream::iter([first]).chain(input);
             let session = Session { connection: self, input: Some(input), matches: false };
             let replies = stream::unfold(Some(session), |session| async move {
@@ -780,21 +789,30 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
         let to = self.connection.to;
         let link = self.connection.link.as_mut()?;
         let ended = || Err(local(io::Error::other(format!("node {to} closed the connection"))));
+        let timed_out = || Err(rpc_error(timeout_error(format!("node {to}"), IDLE_LIMIT)));
+
         loop {
             let idle = link.unanswered.is_empty();
             if idle && self.input.is_none() {
                 return None;
             }
+
             let may_send = link.unanswered.len() < WINDOW;
             let input = &mut self.input;
             let replies = &mut link.line;
             tokio::select! {
                 biased;
                 reply = async {
-                    if idle { Ok(replies.next().await) } else { timeout(IDLE_LIMIT, replies.next()).await }
+                    if idle {
+                        Ok(replies.next().await)
+                    } else {
+                        timeout(IDLE_LIMIT, replies.next()).await
+                    }
                 }, if !link.ended => {
                     let reply = match reply {
-                        Ok(Some(Ok(frame))) => codec::decode_append_reply(&frame.data).map_err(local),
+                        Ok(Some(Ok(frame))) => {
+                            codec::decode_append_reply(&frame.data).map_err(local)
+                        }
                         // No answer is expected now: the next request will fail.
                         Ok(_) if idle => {
                             link.ended = true;
@@ -802,7 +820,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                         }
                         Ok(None) => ended(),
                         Ok(Some(Err(error))) => Err(local(error)),
-                        Err(_) => Err(rpc_error(timeout_error(format!("node {to}"), IDLE_LIMIT))),
+                        Err(_) => timed_out(),
                     };
                     let answered = link.unanswered.pop_front();
                     if let (Ok(Ok(_)), Some((term, sent))) = (&reply, answered) {
@@ -813,7 +831,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                     }
                     return Some(reply);
                 }
-                request = async { input.as_mut().expect("guarded").next().await }, if may_send && input.is_some() => {
+                request = async {
+                    input.as_mut().expect("guarded").next().await
+                }, if may_send && input.is_some() => {
                     let Some(request) = request else {
                         self.input = None;
                         continue;
@@ -822,7 +842,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                         return Some(ended());
                     }
                     let quiet = self.matches && request.entries.is_empty();
-                    let frame = Frame { quiet, ..frame(kind::APPEND, codec::encode_append(&request)) };
+                    let data = codec::encode_append(&request);
+                    let frame = Frame { quiet, ..frame(kind::APPEND, data) };
                     // Recorded before it is sent: if the caller gives up while sending, an answer
                     // may still arrive on this line.
                     if !quiet {
@@ -831,7 +852,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                     match timeout(IDLE_LIMIT, link.line.send(frame)).await {
                         Ok(Ok(())) => {}
                         Ok(Err(error)) => return Some(Err(local(error))),
-                        Err(_) => return Some(Err(rpc_error(timeout_error(format!("node {to}"), IDLE_LIMIT)))),
+                        Err(_) => return Some(timed_out()),
                     }
                 }
             }

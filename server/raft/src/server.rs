@@ -70,7 +70,7 @@ const ELECTION_TURN: Duration = Duration::from_millis(25);
 const GREETING_LIMIT: Duration = Duration::from_secs(10);
 
 /// Maximum number of gRPC connections that wait to be accepted.
-const PARTED_MAX: usize = 64;
+const BACKLOG_MAX: usize = 64;
 
 /// Requests on the peer port that are not for consensus.
 pub trait PeerHandler: Send + Sync + 'static {
@@ -165,11 +165,13 @@ impl PeerService {
         // Connections must end with the node, or its peers would continue to send to it.
         let cut = CancellationToken::new();
         let _cut = cut.clone().drop_guard();
+
         let mut handshakes = self
             .tls_endpoint
             .clone()
             .map(|tls_endpoint| Handshakes::new(tls_endpoint, ApplicationProtocol::Http2));
-        let (calls, incoming) = mpsc::channel(PARTED_MAX);
+
+        let (calls, incoming) = mpsc::channel(BACKLOG_MAX);
         let service = PeerServer::new(self.clone())
             .max_decoding_message_size(MESSAGE_MAX_BYTES)
             .max_encoding_message_size(MESSAGE_MAX_BYTES);
@@ -178,11 +180,13 @@ impl PeerService {
             .http2_keepalive_timeout(Some(Duration::from_secs(3)))
             .add_service(service)
             .serve_with_incoming(ReceiverStream::new(incoming).map(Ok::<_, io::Error>));
+
         let accepting = async {
             loop {
                 let accepted = tokio::select! { biased;
                     Some((secured, ())) = tls::next(&mut handshakes) => {
-                        tokio::spawn(self.clone().part(Incoming::new(secured, &cut), calls.clone()));
+                        let connection = Incoming::new(secured, &cut);
+                        tokio::spawn(self.clone().dispatch(connection, calls.clone()));
                         continue;
                     }
                     accepted = listener.accept() => accepted,
@@ -194,7 +198,9 @@ impl PeerService {
                     }
                     (Ok((stream, _)), None) => {
                         let plain = Secured { stream, certificate: None };
-                        tokio::spawn(self.clone().part(Incoming::new(plain, &cut), calls.clone()));
+                        tokio::spawn(
+                            self.clone().dispatch(Incoming::new(plain, &cut), calls.clone()),
+                        );
                     }
                     (Err(error), _) if error.kind() == io::ErrorKind::QuotaExceeded => {
                         tracing::warn!(
@@ -206,12 +212,17 @@ impl PeerService {
                     // Out of file descriptors, or the peer closed the connection before it was
                     // accepted: the listener still works.
                     (Err(error), _) => {
-                        tracing::warn!(target: LOG_TARGET, %error, "a peer's connection could not be accepted");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            %error,
+                            "a peer's connection could not be accepted"
+                        );
                         tokio::time::sleep(Duration::from_millis(10)).await;
                     }
                 }
             }
         };
+
         tokio::select! {
             biased;
             served = serving => served.map_err(io::Error::other),
@@ -221,7 +232,7 @@ impl PeerService {
     }
 
     /// Serves a connection if it is a line; otherwise passes it to the gRPC server.
-    async fn part(self, mut incoming: Incoming, calls: mpsc::Sender<Incoming>) {
+    async fn dispatch(self, mut incoming: Incoming, calls: mpsc::Sender<Incoming>) {
         // Nodes connect without sending anything to check whether the port is open
         // (`Peers::refuses`).
         let Ok(Ok(first)) = timeout(GREETING_LIMIT, incoming.read_u8()).await else { return };
@@ -238,6 +249,7 @@ impl PeerService {
         let certificate = incoming.certificate.clone();
         let mut line = Line::new(Box::new(incoming), Frames::default());
         let Ok(Some(Ok(first))) = timeout(GREETING_LIMIT, line.next()).await else { return };
+
         let (node, from) = match self.greet(&first, &certificate) {
             Ok(greeted) => greeted,
             Err(status) => {
@@ -251,9 +263,11 @@ impl PeerService {
                 return;
             }
         };
+
         if line.send(frame(first.kind, Bytes::new())).await.is_err() {
             return;
         }
+
         let (out, frames) = line.split();
         // A line that fails is handled like one that was closed.
         let frames = tokio_stream::StreamExt::map_while(frames, Result::ok).boxed();
@@ -329,6 +343,7 @@ impl PeerService {
                 )));
             }
         }
+
         let Some(Identity { cluster, id }) = self.node.load().as_ref().map(|n| n.peers.identity())
         else {
             return Ok(NodeId(hello.from));
@@ -341,7 +356,8 @@ impl PeerService {
         }
         if hello.to != id.0 && !(free && hello.to == 0) {
             return Err(Status::failed_precondition(format!(
-                "node {} looks for node {}, this is node {id}; an address in the membership is wrong",
+                "node {} looks for node {}, this is node {id}; an address in the membership is \
+                 wrong",
                 hello.from, hello.to
             )));
         }
@@ -385,12 +401,14 @@ impl Peer for PeerService {
         let mut incoming = request.into_inner();
         let node = self.node()?;
         let from = self.greeted(&mut incoming, &certificate).await?;
+
         let head = incoming
             .message()
             .await?
             .ok_or_else(|| Status::invalid_argument("the snapshot has no head"))?;
         let offer: Offer = codec::decode("snapshot head", &head.data).map_err(invalid)?;
         node.check_offer(from, &offer).await?;
+
         let at = node.store.resume_at(from, &offer).await.map_err(unavailable)?;
         let mut receiving = node.store.receive(from, &offer, at).await.map_err(unavailable)?;
         while let Some(frame) = incoming.message().await? {
@@ -402,6 +420,7 @@ impl Peer for PeerService {
             }
             receiving.write(frame.data).await.map_err(unavailable)?;
         }
+
         let file = receiving.finish().await.map_err(unavailable)?;
         let reply = node
             .raft
@@ -421,6 +440,7 @@ impl Peer for PeerService {
             let data = self.handler.call(from, kind, data.slice_ref(body)).await?;
             return Ok(Response::new(frame(kind, data)));
         }
+
         let node = self.node()?;
         let data = match kind {
             kind::VOTE => {
@@ -474,6 +494,7 @@ async fn append(
     let quiet = Arc::new(Mutex::new(VecDeque::new()));
     let requests = requests(frames, End { node, from }, quiet.clone());
     let replies = Seeded::scope(seed, async move { raft.stream_append(requests).boxed() }).await;
+
     let answers = replies.filter_map(move |result| {
         let quiet = quiet.lock().pop_front().unwrap_or(false);
         future::ready(match result {
@@ -506,6 +527,7 @@ fn requests(
             );
             return None;
         }
+
         match codec::decode_append(&frame.data) {
             Ok(request) => {
                 if committed.of(&request.vote).is_none() {
@@ -647,6 +669,7 @@ impl Node {
         {
             return;
         }
+
         for attempt in 0.. {
             if self.peers.is_refused_at(&address).await == Some(true) {
                 break;
@@ -664,6 +687,7 @@ impl Node {
             }
             tokio::time::sleep(HINT_PAUSE).await;
         }
+
         for to in self.voters().into_iter().filter(|&id| id != leader) {
             if to != me && self.peers.refuses(to).await == Some(true) {
                 continue;
@@ -691,12 +715,14 @@ impl Node {
         let leader = before.leader_id().voted_for;
         let earlier =
             self.voters().range(..me).filter(|id| ![leader, successor].contains(id)).count();
+
         tokio::time::sleep(ELECTION_TURN * (1 + earlier as u32)).await;
         let has_failed =
             before.is_committed() && leader != me && self.peers.refuses(leader).await == Some(true);
         if !has_failed || self.vote() != before {
             return;
         }
+
         // The successor has voted for itself in its term, so this node needs the one after it. It
         // enters the successor's term with a vote that is never sent: the successor's own requests
         // are still refused for their shorter log.

@@ -9,7 +9,7 @@
 //! before that, writing or receiving stops, and the file is removed.
 //!
 //! Not here: the bytes inside (core/tree `snapshot`), when to take one (`driver.rs`). All file work
-//! is done on two lanes of its own: one writes snapshots, which takes long, the other reads and
+//! is done on two workers of its own: one writes snapshots, which takes long, the other reads and
 //! writes chunks, which is fast.
 
 use std::io::{self, Read, Write};
@@ -40,22 +40,22 @@ pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 /// A file being written is made durable in steps of this size.
 const SYNC_EVERY_BYTES: u64 = 1024 * 1024;
 
-const LANE_STACK_BYTES: usize = 2 * 1024 * 1024;
+const WORKER_STACK_BYTES: usize = 2 * 1024 * 1024;
 
 type Task = Box<dyn FnOnce() + Send>;
 
-/// A lane for closures whose results are awaited.
+/// A worker for closures whose results are awaited.
 pub(super) struct Background(Worker<Task>);
 
 impl Background {
     pub(super) fn spawn(kind: &WorkerKind, name: &str) -> io::Result<Self> {
-        Worker::spawn(kind, name, LANE_STACK_BYTES, |tasks: &mut Vec<Task>| {
+        Worker::spawn(kind, name, WORKER_STACK_BYTES, |tasks: &mut Vec<Task>| {
             tasks.drain(..).for_each(|task| task())
         })
         .map(Background)
     }
 
-    /// Runs `work` on the lane. Errors: those of `work`, or that the lane has ended.
+    /// Runs `work` on the worker. Errors: those of `work`, or that the worker has ended.
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -67,7 +67,7 @@ impl Background {
         result.await.unwrap_or_else(|_| Err(io::Error::other("the snapshot worker has ended")))
     }
 
-    /// Runs `work` on the lane at a later time; does nothing if the lane has ended.
+    /// Runs `work` on the worker at a later time; does nothing if the worker has ended.
     pub(super) fn start(&self, work: impl FnOnce() + Send + 'static) {
         let _ = self.0.send(Box::new(work));
     }
@@ -154,11 +154,12 @@ impl Store {
         dir: PathBuf,
         cluster: u128,
         keep: usize,
-        lane: &WorkerKind,
+        workers: &WorkerKind,
     ) -> io::Result<Found> {
         // The directory's own name must be durable before the log purges anything that a snapshot
         // covers.
         disk.create_dir_synced(&dir)?;
+
         let mut names = Vec::new();
         for path in disk.list(&dir)? {
             if path.extension().is_some_and(|e| e == "tmp") {
@@ -168,6 +169,7 @@ impl Store {
             }
         }
         names.sort();
+
         let mut snapshots = Vec::new();
         let mut damaged = Vec::new();
         let mut newest_of = None;
@@ -178,11 +180,12 @@ impl Store {
             if newest_of.is_none() {
                 match read(&file) {
                     Ok((found, ..)) if found != cluster => {
-                        let sentence = format!(
-                            "{} belongs to cluster {found:032x}, this node to cluster {cluster:032x}; give the node its own data directory",
+                        let reason = format!(
+                            "{} belongs to cluster {found:032x}, this node to cluster \
+                             {cluster:032x}; give the node its own data directory",
                             path.display()
                         );
-                        return Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
+                        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
                     }
                     Ok((_, meta, state)) if meta.last_log_id == Some(last) => {
                         newest_of = Some((last, meta, state))
@@ -199,6 +202,7 @@ impl Store {
                     Err(e) => return Err(e),
                 }
             }
+
             // The newest snapshot is read first.
             let of_newest = newest_of.as_ref().filter(|(newest, ..)| *newest == last);
             let state_bytes = of_newest.map_or(0, |(_, _, state)| state_bytes(state));
@@ -207,9 +211,11 @@ impl Store {
                 StoredSnapshot { last, path, length, hash: Arc::default(), state_bytes },
             );
         }
+
         disk.sync_dir(&dir)?;
-        let build = Background::spawn(lane, "snapshot-build")?;
-        let files = Background::spawn(lane, "snapshot-files")?;
+        let build = Background::spawn(workers, "snapshot-build")?;
+        let files = Background::spawn(workers, "snapshot-files")?;
+
         let (meta, loaded) = newest_of
             .map_or_else(Default::default, |(last, meta, state)| (meta, Some((last, state))));
         let snapshots = Mutex::new((snapshots, meta));
@@ -244,7 +250,7 @@ impl Store {
         self.shared.snapshots.lock().0.clone()
     }
 
-    /// Drops a large value on the background lane, so that the caller does not wait for it.
+    /// Drops a large value on the background worker, so that the caller does not wait for it.
     pub(super) fn drop_later<T: Send + 'static>(&self, large: T) {
         self.shared.build.start(move || drop(large));
     }
@@ -261,6 +267,7 @@ impl Store {
                 StoredSnapshot { last: log_id(0, 0), path, length: 0, hash, state_bytes: 0 };
             return Ok(SnapshotFile { stored, meta, store: self.clone() });
         };
+
         let shared = self.shared.clone();
         let naming = meta.clone();
         let stored = self.shared.build.run(move || {
@@ -275,6 +282,7 @@ impl Store {
                 StoredSnapshot { last, path: path.clone(), length, hash, state_bytes },
             )
         });
+
         Ok(SnapshotFile { stored: stored.await?, meta, store: self.clone() })
     }
 
@@ -300,12 +308,14 @@ impl Store {
         if Arc::ptr_eq(&self.shared, &file.store.shared) {
             return Ok(());
         }
+
         let offer = Offer {
             vote: codec::Ballot { term: 0, node: 0, committed: false },
             last: (&file.stored.last).into(),
             length: file.stored.length,
             hash: file.hash().await?,
         };
+
         let mut incoming = self.receive(NodeId(0), &offer, 0).await?;
         let mut at = 0;
         while at < offer.length {
@@ -321,6 +331,7 @@ impl Store {
         let shared = self.shared.clone();
         let path = self.part(from, offer);
         let length = offer.length;
+
         self.shared
             .files
             .run(move || {
@@ -351,6 +362,7 @@ impl Store {
         let path = self.part(from, offer);
         let length = offer.length;
         let opened = path.clone();
+
         let file = self
             .shared
             .files
@@ -370,6 +382,7 @@ impl Store {
                 Ok(file)
             })
             .await?;
+
         Ok(Incoming { store: self.clone(), path, file, offer: offer.clone(), at, synced: at })
     }
 
@@ -410,7 +423,7 @@ impl Store {
     }
 
     /// Removes the snapshots before the newest, and then runs `more`, both later on the background
-    /// lane.
+    /// worker.
     pub(super) fn remove_older(&self, more: impl FnOnce() -> io::Result<()> + Send + 'static) {
         let shared = self.shared.clone();
         self.shared.files.start(move || {
@@ -464,6 +477,7 @@ impl Shared {
         let path = self.dir.join(format!("{}.qs", name_of(&last)));
         self.disk.rename(from, &path)?;
         self.disk.sync_dir(&self.dir)?;
+
         let new = StoredSnapshot { path, ..new };
         let keep = if self.space.is_low() { 1 } else { self.keep };
         let removed: Vec<StoredSnapshot> = {
@@ -477,6 +491,7 @@ impl Shared {
             let surplus = snapshots.len().saturating_sub(keep);
             snapshots.drain(..surplus).collect()
         };
+
         for k in removed.iter().filter(|k| k.path != new.path) {
             self.disk.remove(&k.path)?;
         }
@@ -560,13 +575,15 @@ impl Incoming {
         let at = self.at;
         let end = self.at + chunk.len() as u64;
         if end > self.offer.length {
-            let sentence = format!("{end} bytes arrived of a snapshot of {}", self.offer.length);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
+            let reason = format!("{end} bytes arrived of a snapshot of {}", self.offer.length);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
+
         let sync = end - self.synced >= SYNC_EVERY_BYTES;
         let file = self.file.clone();
         let path = self.path.clone();
         let shared = self.store.shared.clone();
+
         let write = move || {
             if !sync {
                 return file.write_all_at(&chunk, at);
@@ -575,6 +592,7 @@ impl Incoming {
             file.write_all_at(&chunk, at)?;
             file.sync_data()
         };
+
         let disk = self.store.shared.disk.clone();
         let written = self.store.shared.files.run(move || {
             write().inspect_err(|error| {
@@ -585,6 +603,7 @@ impl Incoming {
                 }
             })
         });
+
         written.await?;
         self.at = end;
         if sync {
@@ -601,9 +620,10 @@ impl Incoming {
     pub(super) async fn finish(self) -> io::Result<SnapshotFile> {
         let Incoming { store, path, file, offer, at, .. } = self;
         if at < offer.length {
-            let sentence = format!("only {at} of {} bytes arrived", offer.length);
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, sentence));
+            let reason = format!("only {at} of {} bytes arrived", offer.length);
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
         }
+
         let shared = store.shared.clone();
         let stored = store.shared.files.run(move || {
             file.sync_data()?;
@@ -615,6 +635,7 @@ impl Incoming {
                     return Err(e);
                 }
             };
+
             let last = LogId::from(offer.last);
             let hash = Arc::new(OnceLock::from(offer.hash));
             let state_bytes = state_bytes(&state);
@@ -629,6 +650,7 @@ impl Incoming {
             *shared.loaded.lock() = Some((last, state));
             Ok((stored, meta))
         });
+
         let (stored, meta) = stored.await?;
         Ok(SnapshotFile { stored, meta, store })
     }
@@ -648,6 +670,7 @@ fn write(
     if disk.exists(&path)? {
         disk.remove(&path)?;
     }
+
     let fill = || {
         let mut writer = Writer { space, ..Writer::new(disk.open(&path, Open::CreateNew)?) };
         snapshot::write(state, &codec::encode_meta(cluster, meta), &mut writer, &mut |_| {})?;
@@ -705,7 +728,7 @@ pub(super) fn newest_in(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(LogId
 }
 
 fn verify(file: &Arc<dyn File>, offer: &Offer, cluster: u128) -> io::Result<(SnapshotMeta, State)> {
-    let bad = |sentence: String| Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
+    let bad = |reason: String| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     if hash_of(file)? != offer.hash {
         return bad("the received snapshot is not the one that was offered".into());
     }

@@ -91,6 +91,7 @@ impl Snapshots {
         let _one = self.running.lock().await;
         let started = Instant::now();
         let node = self.published.node;
+
         let written = async {
             self.store.make_room(self.next_bytes()).await?;
             let frozen = self.raft.with_state_machine(|machine| Box::pin(machine.freeze())).await;
@@ -98,6 +99,7 @@ impl Snapshots {
             let zxid = state.last_zxid();
             Ok((zxid, self.store.build(state, meta).await?))
         };
+
         match written.await {
             Ok((zxid, built)) => {
                 let took = started.elapsed();
@@ -106,7 +108,15 @@ impl Snapshots {
                 let index = built.last().index;
                 let bytes = built.length();
                 let ms = took.as_millis() as u64;
-                tracing::info!(target: LOG_TARGET, %node, %zxid, index, bytes, ms, "snapshot written");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    %node,
+                    %zxid,
+                    index,
+                    bytes,
+                    ms,
+                    "snapshot written"
+                );
                 Ok(())
             }
             Err(error) => {
@@ -135,6 +145,7 @@ impl Handle {
                 "nothing was applied yet, so there is nothing to keep".into(),
             ));
         }
+
         let mut fatal = self.fatal();
         let stopped = || Err(Error::Closed("while a snapshot was written".into()));
         if self.latest_snapshot().is_none_or(|newest| newest.index() < required) {
@@ -142,10 +153,13 @@ impl Handle {
                 biased;
                 _ = fatal.changed() => return stopped(),
                 written = self.inner.snapshots.write() => {
-                    written.map_err(|error| Error::Refused(format!("no snapshot could be written: {error}")))?;
+                    written.map_err(|error| {
+                        Error::Refused(format!("no snapshot could be written: {error}"))
+                    })?;
                 }
             }
         }
+
         // Wait until openraft has registered the snapshot: the caller may purge the log next.
         let mut data = self.inner.raft.data_metrics();
         loop {

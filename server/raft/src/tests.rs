@@ -31,15 +31,17 @@ use crate::{
     handle::Inner,
     log_store::{Log, LogStore},
     snapshot_store::Store,
-    state_machine::{ApplyLane, Published, StateMachine},
+    state_machine::{ApplyWorker, Published, StateMachine},
     types::{AppendRequest, Seeded, Types},
 };
 
 mod disk_space;
+mod openraft_suite;
+mod power_cuts;
 mod storage;
 
 const CLUSTER: u128 = 0xc1;
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Records the zxids that were applied, and how often a snapshot replaced the state before it was
 /// visible to readers.
@@ -146,7 +148,7 @@ impl Node {
     }
 
     fn options(&self, service: PeerService) -> Options {
-        let lane = || self.world.lanes.clone();
+        let workers = || self.world.lanes.clone();
         Options {
             identity: Identity { cluster: CLUSTER, id: self.id },
             dir: self.dir.clone(),
@@ -154,9 +156,9 @@ impl Node {
             random: self.world.random.clone(),
             net: self.net.clone(),
             log_segment_bytes: 1 << 20,
-            log_lane: lane(),
-            apply_lane: lane(),
-            background_lane: lane(),
+            log_lane: workers(),
+            apply_lane: workers(),
+            background_lane: workers(),
             deliver: Box::new(self.recorder.clone()),
             recipes: Arc::new(NoRecipes),
             timing: self.world.timing,
@@ -202,7 +204,7 @@ impl Node {
 
     pub(super) async fn wait_applied(&self, index: u64) {
         let mut applied = self.handle().applied();
-        let waited = timeout(PATIENCE, applied.wait_for(|&a| a >= index)).await;
+        let waited = timeout(DEADLINE, applied.wait_for(|&a| a >= index)).await;
         assert!(
             waited.is_ok(),
             "node {} did not apply {index}: {:?}",
@@ -227,7 +229,7 @@ pub(super) async fn leader<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> &'a
         Box::pin(async move { leadership.wait_for(|l| l.is_leader).await.map(drop) })
     });
     let (won, at, _) =
-        timeout(PATIENCE, futures::future::select_all(waits)).await.expect("nobody leads");
+        timeout(DEADLINE, futures::future::select_all(waits)).await.expect("no leader was elected");
     won.unwrap();
     nodes[at]
 }
@@ -301,10 +303,10 @@ async fn three_nodes_elect_replicate_and_apply() {
                 if let Some(view) = node.handle().view(Zxid(last)) {
                     return view.zxid();
                 }
-                viewed.changed().await.expect("the lane lives");
+                viewed.changed().await.expect("the apply worker runs");
             }
         };
-        assert_eq!(timeout(PATIENCE, published).await.expect("a view is made"), Zxid(last));
+        assert_eq!(timeout(DEADLINE, published).await.expect("a view is made"), Zxid(last));
         assert_eq!(node.handle().client_addresses(), ["client-1", "client-2", "client-3"]);
 
         let read = node.handle().read_index().await;
@@ -320,12 +322,12 @@ async fn three_nodes_elect_replicate_and_apply() {
     let mut lost = first.handle().lost();
     lost.borrow_and_update();
     first.handle().propose(vec![open_session(1000)], term + 1);
-    timeout(PATIENCE, lost.changed()).await.unwrap().unwrap();
+    timeout(DEADLINE, lost.changed()).await.unwrap().unwrap();
     assert_eq!(first.facts().await.2, 500);
 }
 
 #[tokio::test]
-async fn calls_and_forwards_reach_the_handler_and_strangers_are_refused() {
+async fn calls_and_forwards_reach_the_handler_and_foreign_nodes_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::real();
     let nodes = cluster(&world, 2, dir.path()).await;
@@ -391,7 +393,7 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
     let too_large = vec![0, 0xff, 0xff, 0xff, 0xff];
     let no_hello = frames(network::frame(network::kind::APPEND, Bytes::from_static(b"?")));
     let unknown = frames(network::frame(77, Bytes::new()));
-    for (begins, sentence) in
+    for (begins, reason) in
         [(too_large, ""), (no_hello, "hello"), (unknown, "does not know lines of kind 77")]
     {
         let mut stream = SystemNet.connect(&nodes[1].address).await.unwrap();
@@ -399,10 +401,10 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
         let mut received = Vec::new();
         // The connection may be reset because the peer did not read everything; it is closed in any
         // case.
-        let _ = timeout(PATIENCE, stream.read_to_end(&mut received)).await.unwrap();
+        let _ = timeout(DEADLINE, stream.read_to_end(&mut received)).await.unwrap();
         let received = String::from_utf8_lossy(&received);
         assert!(
-            received.contains(sentence) && received.is_empty() == sentence.is_empty(),
+            received.contains(reason) && received.is_empty() == reason.is_empty(),
             "{received}"
         );
     }
@@ -437,8 +439,8 @@ async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
 
     let matched = |index: u64| Some(Ok(Ok(Some(types::log_id(5, index)))));
     append(5, 0..2, None);
-    let mut replies = connection.stream_append(input, RPCOption::new(PATIENCE)).await.unwrap();
-    assert_eq!(timeout(PATIENCE, replies.next()).await.unwrap(), matched(1));
+    let mut replies = connection.stream_append(input, RPCOption::new(DEADLINE)).await.unwrap();
+    assert_eq!(timeout(DEADLINE, replies.next()).await.unwrap(), matched(1));
 
     append(5, 2..2, Some(1));
     tokio::select! { biased;
@@ -448,13 +450,13 @@ async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
 
     append(5, 2..3, Some(1));
     assert_eq!(
-        timeout(PATIENCE, replies.next()).await.unwrap(),
+        timeout(DEADLINE, replies.next()).await.unwrap(),
         matched(2),
         "and nothing before it"
     );
 
     append(4, 3..3, Some(1));
-    let refused = timeout(PATIENCE, replies.next()).await.unwrap();
+    let refused = timeout(DEADLINE, replies.next()).await.unwrap();
     assert!(matches!(refused, Some(Ok(Err(types::AppendError::HigherVote(_))))), "{refused:?}");
 }
 
@@ -471,10 +473,10 @@ async fn data_of_another_cluster_is_refused() {
         node.stop().await;
         let mut options = node.options(PeerService::new(Arc::new(Echo), None));
         options.identity.cluster = 0xbad;
-        let sentence = open(options).await.err().unwrap();
-        assert!(matches!(sentence, OpenError::WrongCluster(_)), "{sentence:?}");
-        let sentence = sentence.to_string();
-        assert!(sentence.contains("000000c1") && sentence.contains("00000bad"), "{sentence}");
+        let reason = open(options).await.err().unwrap();
+        assert!(matches!(reason, OpenError::WrongCluster(_)), "{reason:?}");
+        let reason = reason.to_string();
+        assert!(reason.contains("000000c1") && reason.contains("00000bad"), "{reason}");
     }
 }
 
@@ -495,7 +497,7 @@ async fn a_restarted_node_has_exactly_what_was_acknowledged() {
     now.wait_applied(last).await;
     assert_eq!(now.facts().await.2, facts.2);
     for node in &nodes {
-        timeout(PATIENCE, node.handle().recovered()).await.unwrap().unwrap();
+        timeout(DEADLINE, node.handle().recovered()).await.unwrap().unwrap();
         assert_eq!(node.facts().await.2, 100);
         let applied: BTreeSet<Zxid> = node.recorder.0.lock().0.iter().copied().collect();
         assert_eq!(applied.len(), 101, "each command was applied once again");
@@ -518,7 +520,7 @@ async fn a_follower_that_was_away_catches_up() {
     assert_eq!(
         leader(&nodes).await.id,
         first,
-        "pre-vote keeps who comes back from unseating the leader"
+        "pre-vote keeps a returning node from replacing the leader"
     );
 }
 
@@ -574,7 +576,7 @@ async fn a_refusal_at_an_outdated_address_of_the_leader_starts_no_election() {
         };
         let mut connection = factory.new_client(NodeId(2), &node.member()).await;
         let input = futures::stream::iter([request]).chain(futures::stream::pending());
-        let mut replies = connection.stream_append(input, RPCOption::new(PATIENCE)).await.unwrap();
+        let mut replies = connection.stream_append(input, RPCOption::new(DEADLINE)).await.unwrap();
         assert_eq!(replies.next().await, Some(Ok(Ok(Some(types::log_id(5, index))))));
         drop(replies);
         drop(connection);
@@ -688,9 +690,9 @@ async fn a_command_that_does_not_decode_stops_the_node() {
     let refused = nodes[0].handle().propose_wait(Bytes::from_static(b"\xf0")).await;
     assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
     let _ = nodes[0].handle().propose_wait(Bytes::from_static(b"\x01 no command")).await;
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
-    assert!(sentence.contains("cannot be applied"), "{sentence}");
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    assert!(reason.contains("cannot be applied"), "{reason}");
 }
 
 #[tokio::test]
@@ -723,10 +725,10 @@ async fn an_entry_that_stops_the_node_is_named_and_can_be_left_out() {
     handle.propose(vec![encode(activate).encode()], handle.leadership().borrow().term);
 
     let mut fatal = handle.fatal();
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     let advice = format!("--stop-before {stopping}");
-    assert!(sentence.contains("no engine") && sentence.contains(&advice), "{sentence}");
+    assert!(reason.contains("no engine") && reason.contains(&advice), "{reason}");
     drop(handle);
     nodes[0].stop().await;
 
@@ -781,15 +783,17 @@ async fn rule_05_a_feature_level_that_this_build_does_not_know_stops_the_node() 
         Command { stamp: Stamp::default(), body }.encode()
     };
     nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST)).await.unwrap();
+
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST + 1)).await;
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     let expected = format!(
-        "asks for feature level {}, this build runs 1 to {FEATURE_LEVEL_LATEST}; start this node with",
+        "asks for feature level {}, this build runs 1 to {FEATURE_LEVEL_LATEST}; start this node \
+         with",
         FEATURE_LEVEL_LATEST + 1
     );
-    assert!(sentence.contains(&expected), "{sentence}");
+    assert!(reason.contains(&expected), "{reason}");
     nodes[0].stop().await;
 }
 
@@ -806,11 +810,11 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
     nodes[0].handle().propose_wait(order(1)).await.unwrap();
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(order(2)).await;
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert!(
-        sentence.contains("engine epoch 2, this build runs 1 to 1; start this node with a version"),
-        "{sentence}"
+        reason.contains("engine epoch 2, this build runs 1 to 1; start this node with a version"),
+        "{reason}"
     );
 
     // The command is in the log, so the next start stops as well.
@@ -819,7 +823,7 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
         Err(refused) => refused.to_string(),
         Ok(handle) => {
             let mut fatal = handle.fatal();
-            timeout(PATIENCE, fatal.wait_for(Option::is_some))
+            timeout(DEADLINE, fatal.wait_for(Option::is_some))
                 .await
                 .unwrap()
                 .unwrap()
@@ -827,107 +831,5 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
                 .unwrap()
         }
     };
-    assert!(again.contains(&sentence), "{again}");
-}
-
-/// Three nodes in paused time on simulated disks and network: the leader loses power and comes
-/// back, three times.
-fn simulated(seed: u64) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .unwrap();
-    runtime.block_on(async {
-        let net = SimNet::new(seed);
-        let random: Arc<dyn Random> = Arc::new(SimRandom::new(seed));
-        let world =
-            World { lanes: WorkerKind::task(), random, timing: Timing::default(), ..World::real() };
-        let mut nodes = Vec::new();
-        let disks: Vec<SimDisk> = (1..=3).map(|n| SimDisk::new(seed * 10 + n)).collect();
-        for id in 1..=3 {
-            let host = format!("n{id}");
-            let disk = disks[id as usize - 1].clone();
-            let address = format!("n{id}:2381");
-            nodes.push(
-                Node::start(&world, id, "/data".into(), Arc::new(disk), net.host(&host), &address)
-                    .await,
-            );
-        }
-
-        begin(&nodes).await;
-        for round in 0..3u128 {
-            let now = leader(&nodes).await;
-            write(now, round * 20..round * 20 + 20).await;
-            let at = nodes.iter().position(|n| n.id == now.id).unwrap();
-            disks[at].crash();
-            net.kill_host(&format!("n{}", at + 1));
-            nodes[at].stop().await;
-            let second = leader(&nodes).await;
-            assert_eq!(
-                second.facts().await.2 as u128,
-                round * 20 + 20,
-                "an acknowledged write is gone"
-            );
-            disks[at].restart();
-            nodes[at].restart().await;
-        }
-
-        let last = write(leader(&nodes).await, 1000..1001).await;
-        same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
-        assert_eq!(nodes[0].facts().await.2, 61);
-    });
-}
-
-#[test]
-fn a_simulated_cluster_loses_nothing_over_power_cuts() {
-    (1..=5).for_each(simulated);
-}
-
-struct Stores;
-
-impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
-    async fn build(&self) -> Result<((), LogStore, StateMachine), openraft::StorageError<Types>> {
-        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-        disk.create_dir_all("/data".as_ref()).unwrap();
-        let identity = Identity { cluster: CLUSTER, id: NodeId(0) };
-        let published = Published::new(NodeId(1), Arc::default());
-        let store =
-            Store::open(disk.clone(), "/data/snapshots".into(), CLUSTER, 2, &WorkerKind::task())
-                .unwrap()
-                .store;
-        let deliver = Box::new(Recorder::default());
-        let recipes = Arc::new(NoRecipes);
-        let lane = ApplyLane::spawn(
-            &WorkerKind::task(),
-            identity,
-            published.clone(),
-            deliver,
-            recipes,
-            store.clone(),
-        )
-        .unwrap();
-        let options = quorate_wal::Options {
-            lane: WorkerKind::task(),
-            segment_bytes: 1 << 20,
-            ..Default::default()
-        };
-        let (wal, _) = Wal::open(disk, "/data/log".as_ref(), options).unwrap();
-
-        Ok((
-            (),
-            LogStore::new(
-                Arc::new(Log { wal, _closed: watch::Sender::new(()) }),
-                published.clone(),
-            ),
-            StateMachine::new(lane, store, published),
-        ))
-    }
-}
-
-#[tokio::test]
-async fn the_stores_pass_openrafts_suite() {
-    Seeded::scope(1, Suite::<Types, LogStore, StateMachine, Stores, ()>::test_all(Stores))
-        .await
-        .unwrap();
+    assert!(again.contains(&reason), "{again}");
 }

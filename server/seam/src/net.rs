@@ -175,10 +175,12 @@ impl Listener for SystemListener {
                 return Err(io::Error::new(
                     io::ErrorKind::QuotaExceeded,
                     format!(
-                        "{descriptor} of {limit} files are open, and the rest is kept for the log and peers"
+                        "{descriptor} of {limit} files are open, and the rest is kept for the log \
+                         and peers"
                     ),
                 ));
             }
+
             stream.set_nodelay(true)?;
             sockopt::set_socket_keepalive(&stream, true)?;
             sockopt::set_tcp_keepidle(&stream, ALIVE_AFTER)?;

@@ -41,7 +41,7 @@ use crate::{
 };
 
 /// Time between two observations of the nodes.
-const LOOK: Duration = Duration::from_millis(20);
+const OBSERVE_EVERY: Duration = Duration::from_millis(20);
 
 /// Maximum simulated time until a write succeeds after all faults are removed: restart, elections
 /// with retries, and the client's reconnect.
@@ -97,9 +97,10 @@ pub fn simulate(plan: &Plan) -> Verdict {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime without I/O needs nothing of the system");
-    let (run, nodes, simulated) = runtime.block_on(play(plan));
+    let (run, nodes, simulated) = runtime.block_on(run_phases(plan));
     // Stops all tasks that are still running.
     drop(runtime);
+
     let violations = invariants::check(&run);
     let summary = format!(
         "{} nodes, {} ops, {} entries, {} watch items, {} terms, {} faults, {:.1} s simulated",
@@ -114,7 +115,7 @@ pub fn simulate(plan: &Plan) -> Verdict {
     Verdict { violations, trace: run.trace(), summary, faults: run.faults }
 }
 
-async fn play(plan: &Plan) -> (Run, usize, Duration) {
+async fn run_phases(plan: &Plan) -> (Run, usize, Duration) {
     let begun = Instant::now();
     let cluster = Arc::new(Cluster::new(plan.seed, plan.nodes()));
     let oracle = Arc::new(Oracle::default());
@@ -129,14 +130,16 @@ async fn play(plan: &Plan) -> (Run, usize, Duration) {
         // 5 % in either direction; a client's own clock is correct.
         oracle.allow_drift(6);
     }
+
     let observer = tokio::spawn(observe_nodes(world.clone()));
-    if let Err(sentence) = prepare_cluster(&world, plan).await {
-        oracle.stuck(format!("birth: {sentence}"));
+    if let Err(message) = prepare_cluster(&world, plan).await {
+        oracle.stuck(format!("creating the cluster: {message}"));
     } else {
         load(&world, plan).await;
     }
     observer.abort();
     let _ = observer.await;
+
     // All faults are removed and there is no load: nodes have written the entries that they
     // applied, or will soon.
     let applied = world
@@ -151,6 +154,7 @@ async fn play(plan: &Plan) -> (Run, usize, Duration) {
         gather(&world, applied);
         sleep(Duration::from_millis(50)).await;
     }
+
     let run = oracle.run(cluster.complaints());
     for at in 0..cluster.len() {
         cluster.end(at, cluster::End::Kill).await;
@@ -179,21 +183,24 @@ async fn load(world: &Arc<World>, plan: &Plan) {
     for number in 0..3 {
         watchers.spawn(workload::listen(world.clone(), number));
     }
+
     let faults = tokio::spawn(faults::run(world.clone(), plan.mix, plan.workers));
     let longest = Instant::now() + Duration::from_millis(60 * plan.ops as u64);
     while oracle.ended() < plan.ops && Instant::now() < longest {
         sleep(Duration::from_millis(50)).await;
     }
+
     world.stop.store(true, Ordering::Relaxed);
     let _ = faults.await;
 
     oracle.note("everything heals".into());
     cluster.heal();
     let healed = Instant::now();
-    if let Err(sentence) = cluster.start_all().await {
-        oracle.stuck(sentence);
+    if let Err(message) = cluster.start_all().await {
+        oracle.stuck(message);
         return;
     }
+
     if timeout(LIVENESS, async { while workers.join_next().await.is_some() {} }).await.is_err() {
         oracle.stuck(format!(
             "workers have not ended {} s after everything was healed",
@@ -201,6 +208,7 @@ async fn load(world: &Arc<World>, plan: &Plan) {
         ));
         workers.abort_all();
     }
+
     let last = match timeout(LIVENESS, last_write(world)).await {
         Ok(Ok(last)) => last,
         Ok(Err(error)) => return oracle.stuck(format!("the last write: {error}")),
@@ -213,9 +221,10 @@ async fn load(world: &Arc<World>, plan: &Plan) {
     };
     oracle.note(format!("a write succeeds {} ms later", healed.elapsed().as_millis()));
     *world.last.lock() = Some((last, Instant::now()));
+
     while let Some(ended) = watchers.join_next().await {
-        if let Ok(Err(sentence)) = ended {
-            oracle.stuck(sentence);
+        if let Ok(Err(message)) = ended {
+            oracle.stuck(message);
         }
     }
     wait_until_settled(world, last).await;
@@ -254,19 +263,21 @@ async fn wait_until_settled(world: &Arc<World>, last: Zxid) {
             .await
             .unwrap_or(usize::MAX / 8);
         }
+
         let finals = oracle.finals();
         let together =
             finals.len() == cluster.len() && finals.iter().all(|at| at.zxid == finals[0].zxid);
         if together && sessions == 0 && finals[0].zxid >= last {
             return;
         }
+
         if Instant::now() >= deadline {
-            let stands: Vec<String> =
+            let positions: Vec<String> =
                 finals.iter().map(|at| format!("n{} at {}", at.node, at.zxid)).collect();
             return oracle.stuck(format!(
                 "{} s after the last write: {sessions} sessions remain, counted over all nodes; {}",
                 (LIVENESS + EXPIRY).as_secs(),
-                stands.join(", ")
+                positions.join(", ")
             ));
         }
         sleep(Duration::from_millis(100)).await;
@@ -288,8 +299,9 @@ async fn read_state<T: Send + 'static>(
 async fn observe_nodes(world: Arc<World>) {
     let mut gathered = 0;
     loop {
-        sleep(LOOK).await;
+        sleep(OBSERVE_EVERY).await;
         world.cluster.restart_exited().await;
+
         let mut ahead = 0;
         for (at, active) in world.cluster.alive() {
             let leadership = *active.handle.leadership().borrow();
@@ -300,6 +312,7 @@ async fn observe_nodes(world: Arc<World>) {
             let oracle = world.oracle.clone();
             active.handle.on_state(Box::new(move |state| oracle.observe_state(at, state)));
         }
+
         if ahead >= gathered + 60 || ahead < gathered {
             gather(&world, ahead);
             gathered = ahead;

@@ -201,8 +201,14 @@ impl Oracle {
     }
 
     /// Records that a client ends its session itself.
-    pub fn let_go(&self, number: usize) {
+    pub fn release_session(&self, number: usize) {
         self.clients.lock().remove(&number);
+    }
+
+    /// The name of [`Self::release_session`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `release_session`")]
+    pub fn let_go(&self, number: usize) {
+        self.release_session(number)
     }
 
     /// Sets by how many per cent clocks may differ: a client may rely on its session that much too
@@ -227,10 +233,11 @@ impl Oracle {
         self.seen.lock().leaders.entry(term).or_default().insert(node);
     }
 
-    /// Observes a node's state, on its apply lane.
+    /// Observes a node's state, on its apply worker.
     pub fn observe_state(&self, node: usize, state: &State) {
         let zxid = state.last_zxid();
         self.seen.lock().digests.entry(zxid).or_default().insert(state.digest().to_string(), node);
+
         let drift = *self.drift.lock();
         for (number, client) in &*self.clients.lock() {
             let Some(session) = client.session_id() else { continue };
@@ -238,13 +245,14 @@ impl Oracle {
             if !counted || state.session(session).is_some() || zxid.0 < session.0 {
                 continue;
             }
+
             let left = client.time_left().unwrap_or_default().as_millis() as u64;
             let timeout =
                 (client.session_timeout().as_millis() as u64).min(SESSION_TIMEOUT_MAX_MS.into());
             if left > timeout * drift / 100 {
                 let line = format!(
-                    "session {session} of client {number} has ended on n{node} by zxid {zxid}; the client may count on \
-                     it for {left} ms more"
+                    "session {session} of client {number} has ended on n{node} by zxid {zxid}; the \
+                     client may count on it for {left} ms more"
                 );
                 let mut seen = self.seen.lock();
                 if seen.early.last() != Some(&line) && seen.early.len() < 20 {
@@ -266,6 +274,7 @@ impl Oracle {
                 None => kinds.push((entry, 1)),
             }
         }
+
         let quorum = logs.len() / 2 + 1;
         let seen = &mut *self.seen.lock();
         for (index, kinds) in copies {
@@ -275,7 +284,8 @@ impl Oracle {
             match seen.log.get(&index) {
                 Some((term, payload)) if (*term, payload) != (entry.term, &entry.payload) => {
                     let line = format!(
-                        "entry {index} was committed in term {term}, and again, another, in term {}",
+                        "entry {index} was committed in term {term}, and again, another, in term \
+                         {}",
                         entry.term
                     );
                     if seen.splits.len() < 20 && !seen.splits.contains(&line) {
@@ -300,7 +310,7 @@ impl Oracle {
             })
     }
 
-    /// Records the state of a node at the end, on its apply lane.
+    /// Records the state of a node at the end, on its apply worker.
     pub fn finish(&self, node: usize, state: &State) {
         let zxid = state.last_zxid();
         let digest = state.digest().to_string();
@@ -394,16 +404,19 @@ impl Replay {
             broken: Vec::new(),
             state: State::new(),
         };
+
         let mut reads: BTreeMap<Zxid, Vec<usize>> = BTreeMap::new();
         for (number, record) in run.records.iter().enumerate() {
             if let Outcome::Answered(zxid, _) = record.outcome {
                 reads.entry(zxid).or_default().push(number);
             }
         }
+
         let first = run.log.first_key_value().map_or(0, |(index, _)| *index);
         if first > 1 {
             replay.broken.push(format!("the log is known from index {first} on only"));
         }
+
         for (expected, (&index, (term, payload))) in (first..).zip(&run.log) {
             if index != expected {
                 replay.broken.push(format!("the log is not known between {expected} and {index}"));
@@ -419,8 +432,9 @@ impl Replay {
                 }
             }
         }
-        if let Err(sentence) = replay.state.invariants() {
-            replay.broken.push(sentence);
+
+        if let Err(message) = replay.state.invariants() {
+            replay.broken.push(message);
         }
         replay
     }
@@ -436,6 +450,7 @@ impl Replay {
             }
             return;
         }
+
         let command = match Command::decode(payload) {
             Ok(command) => command,
             Err(error) => {
@@ -443,6 +458,7 @@ impl Replay {
                 return;
             }
         };
+
         let applied = self.state.apply(zxid, term, &command, &NoRecipes);
         self.digests.insert(zxid, self.state.digest());
         self.changes.extend(applied.changes);
@@ -458,17 +474,19 @@ impl Replay {
             }
             self.writes.insert(zxid, (session, write, result));
         }
-        for news in applied.sessions {
-            if let SessionNews::Ended { session, .. } = news
+
+        for change in applied.sessions {
+            if let SessionNews::Ended { session, .. } = change
                 && self.state.ephemerals_of(session) > 0
             {
                 self.broken.push(format!("session {session} ended at {zxid} and left ephemerals"));
             }
         }
+
         if index.is_multiple_of(64)
-            && let Err(sentence) = self.state.invariants()
+            && let Err(message) = self.state.invariants()
         {
-            self.broken.push(format!("after entry {index}: {sentence}"));
+            self.broken.push(format!("after entry {index}: {message}"));
         }
     }
 }

@@ -166,6 +166,7 @@ pub async fn work(world: Arc<World>, number: usize) {
     let host = format!("c{number}");
     let Ok(client) = world.client(&host, 1, timeout) else { return };
     world.oracle.rely_on_session(number, client.clone());
+
     let mut worker = Worker {
         world,
         number,
@@ -176,11 +177,12 @@ pub async fn work(world: Arc<World>, number: usize) {
         created: Vec::new(),
         incarnation: 1,
     };
+
     while !worker.world.stopping() {
         worker.step(&host, timeout).await;
         sleep(Duration::from_millis(worker.random.below(40))).await;
     }
-    worker.world.oracle.let_go(number);
+    worker.world.oracle.release_session(number);
     worker.client.close().await;
 }
 
@@ -219,6 +221,7 @@ impl Worker {
             self.client.session_id(),
             Operation::Read(read.clone(), is_linearizable),
         );
+
         match self.client.submit_read(read, consistency).await {
             Ok((answer, zxid)) => {
                 oracle.end(number, Outcome::Answered(zxid, answer.clone()));
@@ -253,6 +256,7 @@ impl Worker {
             let _ = self.client.reopen().await;
             return;
         }
+
         let at = self.random.below(KEYS as u64) as usize;
         match self.random.below(100) {
             0..25 => self.increment(at).await,
@@ -318,7 +322,7 @@ impl Worker {
                 }
             }
             _ => {
-                self.world.oracle.let_go(self.number);
+                self.world.oracle.release_session(self.number);
                 self.client.close().await;
                 self.created.retain(|path| !path.starts_with(MEMBERS));
                 self.incarnation += 1;
@@ -379,6 +383,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
     let path = if number.is_multiple_of(2) { "/" } else { QUEUE };
     let mut position: Option<(Zxid, u32)> = None;
     let mut incarnation = 0;
+
     loop {
         incarnation += 1;
         let target = world.cluster.target(0..world.cluster.len());
@@ -386,6 +391,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
         else {
             return Ok(());
         };
+
         // One connection has several watches, one after the other.
         for _ in 0..=random.below(3) {
             let watching = client.watch(path).recursive().timeout(Duration::from_secs(2));
@@ -395,7 +401,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
             };
             let armed = watching.await;
             let Ok(mut watch) = armed else {
-                if is_over(&world, position) {
+                if has_received_all(&world, position) {
                     return Ok(());
                 }
                 if is_late(&world) {
@@ -405,18 +411,21 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
                 }
                 continue;
             };
+
             let from = position.unwrap_or((watch.established(), u32::MAX));
             position = Some(from);
             let log = world.oracle.watch(path, from);
             let leave = Instant::now() + Duration::from_millis(500 + random.below(6_000));
+
             loop {
-                if is_over(&world, position) {
+                if has_received_all(&world, position) {
                     return Ok(());
                 }
                 let ending = world.last.lock().is_some();
                 if !ending && Instant::now() >= leave {
                     break;
                 }
+
                 match timeout(Duration::from_millis(100), watch.next()).await {
                     Ok(Some(Ok(WatchItem::Event { event, .. }))) => {
                         position = Some((event.zxid, event.index));
@@ -434,11 +443,12 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
                 }
             }
         }
+
         join(client.close(), sleep(Duration::from_millis(random.below(200)))).await;
     }
 }
 
-fn is_over(world: &World, position: Option<(Zxid, u32)>) -> bool {
+fn has_received_all(world: &World, position: Option<(Zxid, u32)>) -> bool {
     world.last.lock().is_some_and(|(last, _)| position.is_some_and(|(zxid, _)| zxid >= last))
 }
 

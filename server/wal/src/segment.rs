@@ -62,6 +62,7 @@ impl Spares {
         {
             return Ok(());
         }
+
         let path = path_of(&self.dir, sequence);
         let file = match self.recycled(&path)? {
             Some(file) => file,
@@ -127,6 +128,7 @@ impl Spares {
             self.disk.rename(&temporary, path)?;
             Ok(file)
         };
+
         let file = fill().inspect_err(|_| {
             // Frees the space; if this fails, too, the next open removes the file.
             let _ = self.disk.remove(&temporary);
@@ -166,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_sort_as_numbers_and_strangers_are_not_segments() {
+    fn names_sort_as_numbers_and_other_files_are_not_segments() {
         let dir = Path::new("/wal");
         assert_eq!(path_of(dir, 7).to_str(), Some("/wal/00000000000000000007.wal"));
         assert_eq!(sequence_of(&path_of(dir, u64::MAX)), Some(u64::MAX));

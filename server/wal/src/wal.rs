@@ -2,7 +2,7 @@
 //! entries, from disk.
 //!
 //! Guarantees: the effect of a call is readable when it returns, and durable when its callback gets
-//! Ok; callbacks run on the log lane, in the order of the calls; a read shows the log at one
+//! Ok; callbacks run on the log worker, in the order of the calls; a read shows the log at one
 //! moment, and no lock is held while it waits for the disk. There is no async API, and a callback
 //! that blocks stops the log.
 
@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Called once: on the log lane, with Ok after the fdatasync that covers the call, or with the
+/// Called once: on the log worker, with Ok after the fdatasync that covers the call, or with the
 /// error that stopped the log; or at once, on the caller's thread, if the call was refused.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
@@ -39,7 +39,7 @@ pub struct Options {
     /// by default. The oldest are removed first; those that are not written stay in any case. In
     /// addition, the last batch that was read back in part stays until the next purge.
     pub memory_bytes: u64,
-    /// Whether the log lane and the lane that prepares segments are threads or tasks.
+    /// Whether the log worker and the worker that prepares segments are threads or tasks.
     pub lane: WorkerKind,
     /// Source of the secret salt of a new log.
     pub random: Arc<dyn Random>,
@@ -70,13 +70,13 @@ pub struct Recovered {
     pub cut: Option<Place>,
 }
 
-/// An open log. Dropping it writes the pending marks and waits for the log lane.
+/// An open log. Dropping it writes the pending marks and waits for the log worker.
 pub struct Wal {
     shared: Arc<Shared>,
-    /// Locked for each change, so that memory and lane see the same order. Contains the marks and
+    /// Locked for each change, so that memory and worker see the same order. Contains the marks and
     /// purges that are written with the next job.
     order: Mutex<Vec<Record>>,
-    lane: Option<Worker<Job>>,
+    worker: Option<Worker<Job>>,
     spares: Arc<Mutex<Spares>>,
     reader: Reader,
     max_payload: usize,
@@ -100,8 +100,10 @@ impl Wal {
             io::ErrorKind::WouldBlock => OpenError::Locked(dir.to_owned()),
             _ => OpenError::Io(e),
         })?;
+
         let scan = scan(&*disk, dir, Open::ReadWrite, options.memory_bytes, &mut |_| {})?;
         let fresh = scan.segments.is_empty();
+
         for path in disk.list(dir)?.iter().filter(|p| p.extension().is_some_and(|e| e == "tmp")) {
             disk.remove(path)?;
         }
@@ -116,10 +118,12 @@ impl Wal {
         }
         // An earlier process may have created or removed names, and crashed before it synced them.
         disk.sync_dir(dir)?;
+
         let mark = match scan.mark {
             Some(mark) => mark,
             None => Mark::create(&*disk, dir, options.random.next_u64())?,
         };
+
         let bytes = options.segment_bytes;
         let last_used = scan.segments.last().map_or(0, |s| s.sequence);
         let shared = Arc::new(Shared::default());
@@ -127,19 +131,28 @@ impl Wal {
         let pool = VecDeque::new();
         let pooled = shared.pooled.clone();
         let spares = Spares { disk, dir, bytes, next, last_used, pool, unsynced: false, pooled };
+
         let entries = scan.tail.indexes().map_or(0, |(first, last)| last - first + 1);
         let recovered = Recovered { fresh, entries, cut: scan.cut };
         let position = (scan.tail.marks.clone(), scan.next_batch, scan.end);
         *shared.tail.write() = scan.tail;
-        let lane = (&options.lane, lock);
-        let mut writer = Writer::new(shared.clone(), mark, spares, scan.segments, position, lane)?;
+
+        let mut writer = Writer::new(
+            shared.clone(),
+            mark,
+            spares,
+            scan.segments,
+            position,
+            (&options.lane, lock),
+        )?;
         writer.begin(scan.last_unit)?;
         let spares = writer.spares.clone();
-        let lane = Worker::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
+        let worker = Worker::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
+
         let max_payload = options.segment_bytes as usize - BLOCK as usize - FRAME - RECORD;
         let order = Mutex::default();
         let reader = Reader::default();
-        let wal = Wal { shared, order, lane: Some(lane), spares, reader, max_payload };
+        let wal = Wal { shared, order, worker: Some(worker), spares, reader, max_payload };
         Ok((wal, recovered))
     }
 
@@ -161,6 +174,7 @@ impl Wal {
         if let Some(what) = &mut refusal {
             what.push_str(&format!(", limit {}", self.max_payload));
         }
+
         let mut order = self.order.lock();
         if refusal.is_none() {
             let mut tail = self.shared.tail.write();
@@ -179,6 +193,7 @@ impl Wal {
                 }
             }
         }
+
         match refusal {
             None => self.send(&mut order, None, entries, done),
             Some(what) => {
@@ -235,6 +250,7 @@ impl Wal {
             if found.older.is_empty() {
                 return Ok(found.newer);
             }
+
             let mut entries = Vec::new();
             let failed = found.older.iter().find_map(|(wanted, at)| {
                 let error = self.reader.read(at, wanted, &mut entries).err()?;
@@ -244,6 +260,7 @@ impl Wal {
                 entries.extend(found.newer);
                 return Ok(entries);
             };
+
             // A segment is recycled only when it has no valid entries any more, and memory is
             // updated before that. So if these batches are still valid, this is damage; if not, the
             // log has changed, and is read again.
@@ -350,7 +367,7 @@ impl Wal {
         applied.map(drop).map_err(|what| io::Error::new(io::ErrorKind::InvalidInput, what))
     }
 
-    /// Called under the order lock. If the lane has ended (it panicked), the log fails.
+    /// Called under the order lock. If the worker has ended (it panicked), the log fails.
     fn send(
         &self,
         queued: &mut Vec<Record>,
@@ -361,9 +378,9 @@ impl Wal {
         let mut before = std::mem::take(queued);
         before.extend(record);
         let job = Job { before, entries, done: Some(done) };
-        let lane = self.lane.as_ref().expect("taken only by drop");
-        if let Err(closed) = lane.send(job) {
-            self.shared.fail(&io::Error::other("the log lane has ended"));
+        let worker = self.worker.as_ref().expect("taken only by drop");
+        if let Err(closed) = worker.send(job) {
+            self.shared.fail(&io::Error::other("the log worker has ended"));
             if let Some(done) = closed.0.done {
                 done(self.shared.verdict());
             }
@@ -384,14 +401,14 @@ impl fmt::Debug for Wal {
 
 impl Drop for Wal {
     fn drop(&mut self) {
-        // If the process should exit while its disk is full, the lane must not wait for space.
+        // If the process should exit while its disk is full, the worker must not wait for space.
         self.shared.closing.store(true, Relaxed);
         let before = std::mem::take(self.order.get_mut());
-        if let Some(lane) = self.lane.take() {
-            // If the lane has ended, the marks can't be written, and its failure was already
+        if let Some(worker) = self.worker.take() {
+            // If the worker has ended, the marks can't be written, and its failure was already
             // reported.
-            let _ = lane.send(Job { before, entries: Vec::new(), done: None });
-            lane.join();
+            let _ = worker.send(Job { before, entries: Vec::new(), done: None });
+            worker.join();
         }
     }
 }

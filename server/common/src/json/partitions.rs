@@ -30,7 +30,9 @@ pub fn partition(state: &TableState, resource: &str, partition: u32, entry: &Ent
         "partition": partition,
         "leader": entry.leader().map(|leader| state.id_of(leader)),
         "members": ids(state, entry.holders()),
-        "moves_to": (!entry.is_settled()).then(|| ids(state, entry.targets())).filter(|ids| !ids.is_empty()),
+        "moves_to": (!entry.is_settled())
+            .then(|| ids(state, entry.targets()))
+            .filter(|ids| !ids.is_empty()),
         "epoch": (entry.epoch > 0).then(|| id(entry.epoch)),
     })
 }
@@ -43,6 +45,7 @@ pub fn members(state: &TableState) -> Vec<Value> {
         entry.leader().into_iter().for_each(|leader| *leads.entry(leader).or_default() += 1);
         entry.holders().iter().for_each(|holder| *replicas.entry(*holder).or_default() += 1);
     }
+
     let row = |member: &Member| {
         let condition = match (member.present, member.drained) {
             (true, false) => "present",
@@ -65,6 +68,7 @@ pub fn members(state: &TableState) -> Vec<Value> {
             "meta": member.meta.as_ref().map(|meta| meta.to_value()),
         })
     };
+
     state.members.values().map(row).collect()
 }
 
@@ -102,12 +106,16 @@ pub fn violation(state: &TableState, violation: &Violation) -> Value {
         "wanted": wanted,
         "available": available,
         "about": match rule {
-            Rule::Members => "each partition wants so many members; available are those that take part",
-            Rule::Capacity => "a replica takes so much; available is the most that a member has left",
+            Rule::Members => "each partition wants so many members; available are those that take \
+                part",
+            Rule::Capacity => "a replica takes so much; available is the most that a member has \
+                left",
             Rule::Max => "replicas in all; available is what members take by their limits",
-            Rule::Spread => "each partition wants so many zones; available are zones with members that take part",
+            Rule::Spread => "each partition wants so many zones; available are zones with members \
+                that take part",
             Rule::Tags => "each partition wants so many members; available are those with the tags",
-            Rule::Apart => "each partition wants so many members; available are those without the other resource",
+            Rule::Apart => "each partition wants so many members; available are those without the \
+                other resource",
             Rule::Pin => "the member that leads by its pin cannot take the partition",
         },
     })
@@ -123,6 +131,7 @@ fn condition(state: &TableState, entry: &Entry, is_assignable: impl FnOnce() -> 
     let names = |numbers: Vec<u16>| {
         numbers.iter().map(|number| state.id_of(*number)).collect::<Vec<_>>().join(", ")
     };
+
     let Some(leader) = entry.leader() else {
         return match entry.holders().first().filter(|first| **first != NOBODY) {
             Some(away) => format!(
@@ -136,6 +145,7 @@ fn condition(state: &TableState, entry: &Entry, is_assignable: impl FnOnce() -> 
             None => "no owner: no member can have it".into(),
         };
     };
+
     let joining: Vec<u16> = entry.joining().collect();
     if entry.is_revoked() {
         format!("{} is asked to release it", state.id_of(leader))
@@ -208,6 +218,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
         state.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
     let entry = stored.entry(partition);
     let explanation = planner::explain(&state.snapshot.problem(), stored.id, partition)?;
+
     let is_assignable =
         || explanation.others.iter().any(|other| matches!(other.obstacle, Obstacle::None));
     let place = |place: usize| stored.settings.state(place);
@@ -220,10 +231,12 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
     });
     let others = explanation.others.iter().map(|other| {
         json!({
-            "other_member": state.id_of(other.member), "not_because": obstacle(state, other.obstacle),
+            "other_member": state.id_of(other.member),
+            "not_because": obstacle(state, other.obstacle),
             "replicas": other.replicas, "leads": other.leads,
         })
     });
+
     let group = &state.snapshot.group;
     let held_back = match group.maintenance {
         Maintenance::Off if group.frozen => {
@@ -235,6 +248,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
         Maintenance::Off => None,
         _ => Some("the group is in maintenance: only partitions without an owner are assigned"),
     };
+
     Some(json!({
         "resource": resource,
         "partition": partition,

@@ -37,7 +37,7 @@ pub(super) struct Pair {
 
 /// A hash of the files' contents, to detect changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Print([u8; 32]);
+pub(super) struct Fingerprint([u8; 32]);
 
 /// Returns the current time, in seconds since 1970.
 pub(super) fn now() -> i64 {
@@ -56,13 +56,13 @@ pub(super) fn read(name: &str, path: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 /// Returns the hash of several files' contents.
-pub(super) fn print(contents: &[&[u8]]) -> Print {
+pub(super) fn fingerprint(contents: &[&[u8]]) -> Fingerprint {
     let mut hash = Sha256::new();
     for content in contents {
         hash.update((content.len() as u64).to_be_bytes());
         hash.update(content);
     }
-    Print(hash.finalize().into())
+    Fingerprint(hash.finalize().into())
 }
 
 /// Returns a warning if other users than the owner may read a key.
@@ -113,11 +113,14 @@ pub(super) fn pair(
     let chain = certificates(&format!("{section}.cert"), cert_path, cert)?;
     let facts = Certificate::read(&chain[0])
         .map_err(|why| TlsError(format!("{section}.cert: {cert_name} {why}")))?;
+
     if facts.authority {
         return Err(TlsError(format!(
-            "{section}.cert: {cert_name} is the certificate of a CA; give the node's own, made by `quorate cert node`"
+            "{section}.cert: {cert_name} is the certificate of a CA; give the node's own, made by \
+             `quorate cert node`"
         )));
     }
+
     let now = now();
     if now > facts.not_after {
         return Err(TlsError(format!(
@@ -127,11 +130,13 @@ pub(super) fn pair(
     }
     if now < facts.not_before {
         return Err(TlsError(format!(
-            "{section}.cert: {cert_name} is valid from {} on, and here it is {}; is the clock right?",
+            "{section}.cert: {cert_name} is valid from {} on, and here it is {}; is the clock \
+             right?",
             date(facts.not_before),
             date(now)
         )));
     }
+
     let der =
         private_key(key).map_err(|why| TlsError(format!("{section}.key: {key_name} {why}")))?;
     let certified = CertifiedKey::from_der(chain, der, provider).map_err(|error| match error {
@@ -193,9 +198,11 @@ pub(super) fn check_peer(
     let subject = &pair.facts.subject;
     if pair.facts.members.is_empty() {
         return Err(TlsError(format!(
-            "tls.peer.cert: the certificate of {subject} names no member; make one with `quorate cert node --id N`"
+            "tls.peer.cert: the certificate of {subject} names no member; make one with `quorate \
+             cert node --id N`"
         )));
     }
+
     let [own, intermediates @ ..] = &*pair.certified.cert else {
         unreachable!("a pair has a certificate")
     };
@@ -210,11 +217,17 @@ pub(super) fn check_peer(
             algorithms,
         )
     });
+
     verified.map_err(|error| match error {
-        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => TlsError(format!(
-            "tls.peer.cert: the certificate of {subject} is not signed by the CA in {}; peers have a CA of their own",
+        Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => TlsError(format!(
+            "tls.peer.cert: the certificate of {subject} is not signed by the CA in {}; peers have \
+             a CA of their own",
             ca.display()
         )),
-        other => TlsError(format!("tls.peer.cert: the certificate of {subject} does not fit its CA: {other}")),
+        other => TlsError(format!(
+            "tls.peer.cert: the certificate of {subject} does not fit its CA: {other}"
+        )),
     })
 }

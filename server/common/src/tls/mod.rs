@@ -143,7 +143,7 @@ pub struct TlsEndpoint {
     /// How often new files were loaded.
     generation: AtomicU64,
     /// Why changed files were not loaded, if they are invalid.
-    trouble: Mutex<Option<String>>,
+    reload_error: Mutex<Option<String>>,
     /// The last value of [`WARN_DAYS`] that was logged.
     warned: AtomicI64,
 }
@@ -154,7 +154,7 @@ enum Files {
 }
 
 struct Loaded {
-    print: files::Print,
+    fingerprint: files::Fingerprint,
     certificate: Certificate,
     http2: Arc<ServerConfig>,
     http1: Arc<ServerConfig>,
@@ -163,7 +163,7 @@ struct Loaded {
     clients: Option<Arc<dyn ClientCertVerifier>>,
     /// Hashes of the chains that `clients` has accepted, so that a request needs no verification of
     /// signatures.
-    trusted: Mutex<BTreeSet<files::Print>>,
+    trusted: Mutex<BTreeSet<files::Fingerprint>>,
     /// The configuration for connections to other nodes; only for peers.
     dial: Option<Arc<ClientConfig>>,
     key_warning: Option<String>,
@@ -190,6 +190,7 @@ impl Tls {
             .is_on()
             .then(|| TlsEndpoint::open(Files::Peer(config.peer.clone())))
             .transpose()?;
+
         Ok(Self {
             client,
             peer,
@@ -291,6 +292,7 @@ impl Files {
         let pair = files::pair(self.name(), (cert_path, cert), (key_path, key), &provider)?;
         let roots =
             if ca.is_empty() { None } else { Some(files::roots(self.name(), ca_path, ca)?) };
+
         let versions: &[_] = match self {
             Self::Client(files) if files.min_version == "1.2" => &[&TLS13, &TLS12],
             _ => &[&TLS13],
@@ -299,6 +301,7 @@ impl Files {
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(versions)
             .map_err(|error| TlsError(format!("{}: {error}", self.name())))?;
+
         let mut clients = None;
         let builder = match &roots {
             None => builder.with_no_client_auth(),
@@ -317,6 +320,7 @@ impl Files {
                 builder.with_client_cert_verifier(verifier)
             }
         };
+
         let dial = match (self, &roots) {
             (Self::Peer(_), Some(roots)) => {
                 files::check_peer(&pair, ca_path, roots, &provider)?;
@@ -336,14 +340,16 @@ impl Files {
             }
             _ => None,
         };
+
         let plain = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(pair.certified)));
         let with_protocol = |name: &[u8]| {
             let mut config = plain.clone();
             config.alpn_protocols = vec![name.to_vec()];
             Arc::new(config)
         };
+
         Ok(Loaded {
-            print: files::print(&[cert, key, ca, crl]),
+            fingerprint: files::fingerprint(&[cert, key, ca, crl]),
             certificate: pair.facts,
             http2: with_protocol(b"h2"),
             http1: with_protocol(b"http/1.1"),
@@ -363,7 +369,7 @@ impl TlsEndpoint {
             files,
             loaded: ArcSwap::from_pointee(loaded),
             generation: AtomicU64::new(0),
-            trouble: Mutex::default(),
+            reload_error: Mutex::default(),
             warned: AtomicI64::new(i64::MAX),
         };
         for warning in endpoint.warnings(files::now()) {
@@ -387,8 +393,9 @@ impl TlsEndpoint {
         let (Some(verifier), [own, others @ ..]) = (&loaded.clients, &*certificate.chain) else {
             return Ok(());
         };
-        let print = files::print(&certificate.chain.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        if files::now() < certificate.not_after && loaded.trusted.lock().contains(&print) {
+        let fingerprint =
+            files::fingerprint(&certificate.chain.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        if files::now() < certificate.not_after && loaded.trusted.lock().contains(&fingerprint) {
             return Ok(());
         }
 
@@ -403,7 +410,7 @@ impl TlsEndpoint {
         if trusted.len() >= TRUSTED_MAX {
             trusted.clear();
         }
-        trusted.insert(print);
+        trusted.insert(fingerprint);
         Ok(())
     }
 
@@ -414,14 +421,15 @@ impl TlsEndpoint {
 
     fn reload(&self) {
         let fresh = self.files.read().and_then(|contents| {
-            let print = files::print(&contents.each_ref().map(Vec::as_slice));
-            if print == self.loaded.load().print {
+            let fingerprint = files::fingerprint(&contents.each_ref().map(Vec::as_slice));
+            if fingerprint == self.loaded.load().fingerprint {
                 Ok(None)
             } else {
                 self.files.load(&contents).map(Some)
             }
         });
-        let trouble = match fresh {
+
+        let reload_error = match fresh {
             Ok(None) => None,
             Ok(Some(loaded)) => {
                 let until = date(loaded.certificate.not_after);
@@ -441,13 +449,14 @@ impl TlsEndpoint {
                 Some(format!("{error}; the certificate that was read before stays in use"))
             }
         };
-        let mut before = self.trouble.lock();
-        if let Some(text) = &trouble
+
+        let mut before = self.reload_error.lock();
+        if let Some(text) = &reload_error
             && before.as_ref() != Some(text)
         {
             tracing::warn!(target: LOG_TARGET, "{text}");
         }
-        *before = trouble;
+        *before = reload_error;
         drop(before);
         self.log_expiry();
     }
@@ -471,11 +480,11 @@ impl TlsEndpoint {
         let path = self.files.paths()[0].display();
         match loaded.certificate.days_left(now) {
             left if left < 0 => Some(format!(
-                "the certificate {path} expired on {ends}: nobody accepts it; renew it"
+                "the certificate {path} expired on {ends}: no client or peer accepts it; renew it"
             )),
             left if left < WARN_DAYS[0] => Some(format!(
-                "the certificate {path} expires in {left} days, on {ends}; write a new one there, it is taken without a \
-                 restart"
+                "the certificate {path} expires in {left} days, on {ends}; write a new one there, \
+                 it is taken without a restart"
             )),
             _ => None,
         }
@@ -483,7 +492,11 @@ impl TlsEndpoint {
 
     fn warnings(&self, now: i64) -> Vec<String> {
         let key = self.loaded.load().key_warning.clone();
-        self.expiry_warning(now).into_iter().chain(key).chain(self.trouble.lock().clone()).collect()
+        self.expiry_warning(now)
+            .into_iter()
+            .chain(key)
+            .chain(self.reload_error.lock().clone())
+            .collect()
     }
 
     /// Does the handshake on an accepted connection. Has no deadline of its own; [`Handshakes`] has
@@ -503,6 +516,7 @@ impl TlsEndpoint {
                                                                      anything",
             ));
         }
+
         let mut stream = with_first_byte(first[0], stream);
         if first[0] != TLS_HANDSHAKE {
             let plain_too = matches!(&self.files, Files::Client(files) if files.plain_too);
@@ -519,6 +533,7 @@ impl TlsEndpoint {
                 "it speaks plain text, and this port speaks TLS",
             ));
         }
+
         let loaded = self.loaded.load_full();
         let config = match protocol {
             ApplicationProtocol::Http2 => &loaded.http2,
@@ -532,6 +547,7 @@ impl TlsEndpoint {
                 return Err(explained(error));
             }
         };
+
         let session = stream.get_ref().1;
         let certificate = read_chain(session.peer_certificates())?;
         // rustls doesn't verify it again when a session is resumed: it may have expired or been
@@ -542,6 +558,7 @@ impl TlsEndpoint {
             self.trusts(certificate)
                 .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
         }
+
         Ok(Secured { stream: Box::new(stream), certificate: certificate.map(Arc::new) })
     }
 
@@ -558,18 +575,21 @@ impl TlsEndpoint {
         let Some(config) = self.loaded.load().dial.clone() else {
             return Err(io::Error::other("only peers are dialled"));
         };
+
         let host =
             address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::other(format!("{host} is no name of a host")))?;
         let stream =
             TlsConnector::from(config).connect(name.clone(), stream).await.map_err(explained)?;
+
         let chain = stream.get_ref().1.peer_certificates();
         let certificate =
             read_chain(chain)?.ok_or_else(|| io::Error::other("it showed no certificate"))?;
         // A peer whose certificate was revoked is refused. Peers use one certificate as client and
         // as server.
         self.trusts(&certificate).map_err(io::Error::other)?;
+
         match node {
             Some(node) if !certificate.is_valid_for(node) => {
                 return Err(io::Error::other(format!(
@@ -586,6 +606,7 @@ impl TlsEndpoint {
                 })?;
             }
         }
+
         Ok((Box::new(stream), certificate))
     }
 }
@@ -629,6 +650,7 @@ impl<T: Send + 'static> Handshakes<T> {
         let endpoint = self.endpoint.clone();
         let protocol = self.protocol;
         let done = self.done.clone();
+
         tokio::spawn(async move {
             match timeout(HANDSHAKE_DEADLINE, endpoint.accept(stream, protocol)).await {
                 // Fails only if the listener was dropped.
@@ -640,7 +662,7 @@ impl<T: Send + 'static> Handshakes<T> {
                         %peer,
                         endpoint = endpoint.files.name(),
                         reason = %error,
-                        "not let in"
+                        "TLS handshake failed"
                     );
                 }
                 Ok(Err(error)) => {
@@ -649,7 +671,7 @@ impl<T: Send + 'static> Handshakes<T> {
                         %peer,
                         endpoint = endpoint.files.name(),
                         reason = %error,
-                        "not let in"
+                        "TLS handshake failed"
                     )
                 }
                 Err(_) => {

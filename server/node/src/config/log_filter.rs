@@ -9,10 +9,12 @@ const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 ///
 /// Errors: the word that is wrong, and what is expected.
 pub fn read(text: &str) -> Result<EnvFilter, String> {
-    let expected = "expected error, warn, info, debug or trace, also per module: info,quorate_server::session=debug";
+    let expected = "expected error, warn, info, debug or trace, also per module: \
+        info,quorate_server::session=debug";
     if text.trim().is_empty() {
         return Err(format!("it is empty; {expected}"));
     }
+
     let directives: Vec<&str> =
         text.split(',').map(str::trim).filter(|directive| !directive.is_empty()).collect();
     for directive in &directives {
@@ -31,6 +33,7 @@ pub fn read(text: &str) -> Result<EnvFilter, String> {
             return Err(format!("{level:?} is no level; {expected}"));
         }
     }
+
     // openraft warns about each attempt to reach a failed peer, several times a second. The
     // server's own log says when a peer is lost and found again. To see openraft's warnings, name
     // it in the filter.

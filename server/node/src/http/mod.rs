@@ -89,12 +89,13 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
     let service = HttpService { context: context.clone(), names: names.into() };
     // Probes and Prometheus may use any name of the node. These answers hold nothing that a web
     // page could use.
-    let for_machines = Router::new()
+    let probes = Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics_text))
         .route_layer(middleware::from_fn_with_state(service.clone(), check_certificate))
         .with_state(service.clone());
+
     Router::new()
         .route("/", get(index))
         .route("/commands", get(commands))
@@ -110,7 +111,7 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
         .layer(middleware::from_fn_with_state(service.clone(), check_host))
         .layer(middleware::from_fn(console::protect))
         .with_state(service)
-        .merge(for_machines)
+        .merge(probes)
 }
 
 /// Replaces the connection's caller by that of the request, which may be a proxy's client.
@@ -131,11 +132,11 @@ async fn check_certificate(
     request: Request,
     next: Next,
 ) -> Response {
-    let Err(trouble) = admin::access::check_certificate(&service.context, &caller) else {
+    let Err(error) = admin::access::check_certificate(&service.context, &caller) else {
         return next.run(request).await;
     };
-    log_refusal(&service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code);
-    ([(header::CONNECTION, "close")], refuse(trouble)).into_response()
+    log_refusal(&service, &caller, &caller.identities().unwrap_or_default(), "", error.code);
+    ([(header::CONNECTION, "close")], refuse(error)).into_response()
 }
 
 async fn check_host(State(service): State<HttpService>, request: Request, next: Next) -> Response {
@@ -143,7 +144,8 @@ async fn check_host(State(service): State<HttpService>, request: Request, next: 
     if host.is_some_and(|host| is_own_host(host, &service.names)) {
         return next.run(request).await;
     }
-    let text = "the Host header does not name this node; set listen.advertise_http to the name by which it is reached\n";
+    let text = "the Host header does not name this node; set listen.advertise_http to the name by \
+        which it is reached\n";
     (StatusCode::MISDIRECTED_REQUEST, text).into_response()
 }
 
@@ -160,13 +162,14 @@ fn is_own_host(host: &str, names: &[String]) -> bool {
         _ => host,
     };
     let name = name.trim_matches(['[', ']']);
-    let is_it = |known: &str| {
+
+    let matches = |known: &str| {
         known.eq_ignore_ascii_case(name)
             || known.split_once('.').is_some_and(|(host, _)| host.eq_ignore_ascii_case(name))
     };
     name.eq_ignore_ascii_case("localhost")
         || name.parse::<std::net::IpAddr>().is_ok()
-        || names.iter().any(|known| is_it(known.trim_matches(['[', ']'])))
+        || names.iter().any(|known| matches(known.trim_matches(['[', ']'])))
 }
 
 #[derive(Deserialize)]
@@ -183,12 +186,14 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
         Some(active) => active.reader.would_answer(Instant::now() + READY_DEADLINE).await,
         None => false,
     };
+
     // Whether the node has applied all that it knows to be committed, except for entries in
     // progress.
     let caught_up = active.as_ref().is_some_and(|active| {
         let now = active.handle.metrics();
         now.committed.saturating_sub(now.applied) < 10_000
     });
+
     let checks = [
         ("initialised", active.is_some()),
         ("leader", known),
@@ -198,6 +203,7 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
     ];
     let ready = checks.iter().all(|(_, good)| *good);
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+
     let mut text = String::new();
     if query.verbose.is_some() || !ready {
         for (name, good) in checks {
@@ -224,20 +230,22 @@ async fn command(
     Path(name): Path<String>,
 ) -> Response {
     let permitted = match admin::access::requester(&service.context, &caller, &headers).await {
-        Ok(who) => admin::access::permit(&service.context, &who, Permission::Sessions).await,
-        Err(trouble) => Err(trouble),
+        Ok(sender) => admin::access::permit(&service.context, &sender, Permission::Sessions).await,
+        Err(error) => Err(error),
     };
-    if let Err(trouble) = &permitted
+    if let Err(error) = &permitted
         && zookeeper::commands::is_private(&name)
     {
-        let error = json!({"command": name, "error": trouble.to_string()});
+        let error = json!({"command": name, "error": error.to_string()});
         return (StatusCode::FORBIDDEN, Json(error)).into_response();
     }
+
     let Some(active) = service.context.active() else {
         let error = "this node belongs to no cluster yet";
         return (StatusCode::SERVICE_UNAVAILABLE, Json(json!({"command": name, "error": error})))
             .into_response();
     };
+
     match zookeeper::commands::answer(&active.zookeeper, &name, permitted.is_ok()).await {
         Some(answer) => Json(answer).into_response(),
         None => {
@@ -275,8 +283,9 @@ async fn index(State(service): State<HttpService>, headers: HeaderMap) -> Respon
         Ok(status) if status.healthy => format!("in service, node {} leads", status.leader),
         Ok(status) if status.warnings.is_empty() => "not in service".into(),
         Ok(status) => format!("not in service: {}", status.warnings.join("; ")),
-        Err(trouble) => trouble.to_string(),
+        Err(error) => error.to_string(),
     };
+
     let paths = "/v1/status\n/readyz?verbose\n/metrics\n/commands\n";
     let console = if service.context.options().console { "/console\n" } else { "" };
     format!("Quorate {}\nThis node is {state}.\n\n{console}{paths}", env!("CARGO_PKG_VERSION"))
@@ -296,7 +305,7 @@ async fn status(State(service): State<HttpService>) -> Response {
             }
             Json(value).into_response()
         }
-        Err(trouble) => refuse(trouble),
+        Err(error) => refuse(error),
     }
 }
 
@@ -320,10 +329,16 @@ async fn znode(
     match read(&service, (caller, headers), &query, Read::Get(path.clone())).await {
         Ok((Answer::Node { data: found, stat: about }, zxid)) => {
             let (value, encoding) = data(found.as_deref());
-            let body = json!({"path": path, "data": value, "encoding": encoding, "stat": stat(&about), "zxid": id(zxid)});
+            let body = json!({
+                "path": path,
+                "data": value,
+                "encoding": encoding,
+                "stat": stat(&about),
+                "zxid": id(zxid),
+            });
             Json(body).into_response()
         }
-        other => refuse(unfit(other)),
+        other => refuse(unexpected_answer(other)),
     }
 }
 
@@ -342,17 +357,24 @@ async fn children(
         with_stat: query.stats.unwrap_or(false),
         ..ListChildren::default()
     };
+
     match read(&service, (caller, headers), &query, Read::Children(list.clone())).await {
         Ok((Answer::Children { entries, stat: about, more }, zxid)) => {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-            let mut body = json!({"path": path, "children": names, "more": more, "stat": stat(&about), "zxid": id(zxid)});
+            let mut body = json!({
+                "path": path,
+                "children": names,
+                "more": more,
+                "stat": stat(&about),
+                "zxid": id(zxid),
+            });
             if list.with_stat {
                 // In the same order; null for a child that the caller may not read.
                 body["stats"] = entries.iter().map(|entry| entry.stat.as_ref().map(stat)).collect();
             }
             Json(body).into_response()
         }
-        other => refuse(unfit(other)),
+        other => refuse(unexpected_answer(other)),
     }
 }
 
@@ -365,24 +387,26 @@ async fn read(
     read: Read,
 ) -> Result<(Answer, u64), RequestError> {
     let active = service.context.require_active()?;
-    let who = admin::access::requester(&service.context, &caller, &headers).await;
-    let who = who.inspect_err(|trouble| {
-        log_refusal(service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code)
+    let sender = admin::access::requester(&service.context, &caller, &headers).await;
+    let sender = sender.inspect_err(|error| {
+        log_refusal(service, &caller, &caller.identities().unwrap_or_default(), "", error.code)
     })?;
+
     if !query.local.unwrap_or(false) {
         active.reader.barrier(Instant::now() + READ_DEADLINE).await?;
     }
-    let subject = Subject { session: None, identities: who.identities.clone() };
+    let subject = Subject { session: None, identities: sender.identities.clone() };
     let view = active.reader.view(Instant::now() + READ_DEADLINE).await?;
+
     let path = query.path.as_deref().unwrap_or("/");
     let answer = view.query(&subject, &read);
     answer.map(|answer| (answer, view.zxid().0)).map_err(|Refusal { code, .. }| {
         if code != Code::NoAuth {
             return RequestError::new(code, format!("{path}: {}", code.text()));
         }
-        log_refusal(service, &caller, &who.identities, path, code);
-        let missing = view.access().missing(&who.identities, &needs_of_read(&read));
-        RequestError::new(code, explain(&who.identities, missing.as_ref(), path))
+        log_refusal(service, &caller, &sender.identities, path, code);
+        let missing = view.access().missing(&sender.identities, &needs_of_read(&read));
+        RequestError::new(code, explain(&sender.identities, missing.as_ref(), path))
     })
 }
 
@@ -402,7 +426,7 @@ fn log_refusal(
     service.context.meters().audit.log(entry);
 }
 
-fn unfit(result: Result<(Answer, u64), RequestError>) -> RequestError {
+fn unexpected_answer(result: Result<(Answer, u64), RequestError>) -> RequestError {
     result.err().unwrap_or_else(|| {
         RequestError::new(
             Code::DataInconsistency,
@@ -434,9 +458,11 @@ fn http_status(code: Code) -> StatusCode {
 }
 
 /// Returns the response for a request that was not carried out.
-pub(crate) fn refuse(trouble: RequestError) -> Response {
-    let body = json!({"error": {"code": trouble.code.name(), "number": trouble.code.number(), "detail": trouble.detail}});
-    (http_status(trouble.code), Json(body)).into_response()
+pub(crate) fn refuse(error: RequestError) -> Response {
+    let body = json!({
+        "error": {"code": error.code.name(), "number": error.code.number(), "detail": error.detail},
+    });
+    (http_status(error.code), Json(body)).into_response()
 }
 
 #[cfg(test)]

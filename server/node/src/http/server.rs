@@ -19,8 +19,8 @@ use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_common::{
     auth::Caller,
+    counters::{Bound, Meters},
     listener::{self, Accepted},
-    meters::{Bound, Meters},
     tls::{ApplicationProtocol, TlsEndpoint},
 };
 use quorate_seam::SystemListener;
@@ -77,6 +77,7 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
         meters.clone(),
         reserved
     ));
+
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut tasks = JoinSet::new();
     loop {
@@ -86,6 +87,7 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
             Some(_) = tasks.join_next() => continue,
         };
         let Some(Ok(connection)) = next else { break };
+
         match places.clone().try_acquire_owned() {
             Ok(place) => {
                 let info = ConnectInfo(info(connection.caller.clone()));
@@ -101,6 +103,7 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
             }
         }
     }
+
     while tasks.join_next().await.is_some() {}
     Ok(())
 }
@@ -116,12 +119,14 @@ async fn run<I: Clone + Send + Sync + 'static>(
         request.extensions_mut().insert(info.clone());
         app.clone().oneshot(request.map(Body::new))
     });
+
     let io = TokioIo::new(WriteTimeout { io: connection, deadline: None });
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADERS_DEADLINE)
         .serve_connection(io, service);
     let mut serving = pin!(serving);
+
     // An error is caused by the client: it disconnected, was too slow, or didn't speak HTTP.
     tokio::select! { biased;
         _ = serving.as_mut() => return,
@@ -206,15 +211,15 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(40);
+    const DEADLINE: Duration = Duration::from_secs(40);
 
     #[tokio::test]
     async fn a_connection_without_a_request_is_closed_and_others_are_answered() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound");
         let port = Port { listener, tls_endpoint: None, meters: Arc::default(), reserved: 0 };
-        let app =
-            Router::new().route("/who", get(async |ConnectInfo(who): ConnectInfo<String>| who));
+        let app = Router::new()
+            .route("/who", get(async |ConnectInfo(sender): ConnectInfo<String>| sender));
         let closing = CancellationToken::new();
         let serving = tokio::spawn(serve(port, app, closing.clone(), |caller| caller.address));
         let connect = || async { TcpStream::connect(address).await.expect("connects") };
@@ -229,7 +234,7 @@ mod tests {
             let mut answer = Vec::new();
             while !answer.ends_with(own.as_bytes()) {
                 assert!(
-                    timeout(PATIENCE, good.read_buf(&mut answer))
+                    timeout(DEADLINE, good.read_buf(&mut answer))
                         .await
                         .expect("in time")
                         .expect("reads")
@@ -241,11 +246,11 @@ mod tests {
         let mut rest = Vec::new();
         for idle in [&mut silent, &mut half, &mut good] {
             let ended =
-                timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("closed in time");
+                timeout(DEADLINE, idle.read_to_end(&mut rest)).await.expect("closed in time");
             ended.expect("closed with a word, if any");
         }
 
         closing.cancel();
-        timeout(PATIENCE, serving).await.expect("ends").expect("ran").expect("served");
+        timeout(DEADLINE, serving).await.expect("ends").expect("ran").expect("served");
     }
 }

@@ -1,4 +1,5 @@
-//! [`IdentityStore`]: the node's identity in redb, synced with two-phase commit before any other node learns of it.
+//! [`IdentityStore`]: the node's identity in redb, synced with two-phase commit before any other
+//! node learns of it.
 //!
 //! An identity is created once, when the node promises to belong to a cluster (rules.md 6). It is
 //! replaced only when the node becomes a new one after damage (rules.md 1): first it is marked as
@@ -92,6 +93,7 @@ pub fn set_aside(
     if found.is_empty() {
         return Ok(None);
     }
+
     let mut number = 1;
     let aside = loop {
         let aside = dir.join(format!("{reason}-{number}"));
@@ -100,6 +102,7 @@ pub fn set_aside(
         }
         number += 1;
     };
+
     disk.create_dir_synced(&aside)?;
     for name in found {
         disk.rename(&dir.join(name), &aside.join(name))?;
@@ -244,6 +247,7 @@ impl IdentityStore {
         // (rules.md 2).
         write.set_two_phase_commit(true);
         write.set_durability(Durability::Immediate).map_err(failed)?;
+
         {
             let mut table = write.open_table(TABLE).map_err(failed)?;
             let before = table.get(key).map_err(failed)?.map(|found| found.value().to_vec());
@@ -254,6 +258,7 @@ impl IdentityStore {
             }
             .map_err(failed)?;
         }
+
         write.commit().map_err(failed)
     }
 }
@@ -273,6 +278,7 @@ fn decode(record: &[u8]) -> io::Result<(Identity, bool)> {
         let sum = checksum.strip_prefix(&CHECKSUM_MARK)?;
         (sum == crc32c::crc32c(record).to_le_bytes()).then_some(record)
     });
+
     match (sealed.unwrap_or(record).split_first(), sealed.is_some()) {
         (Some((&FORMAT, body)), sealed) => match postcard::take_from_bytes(body) {
             Ok((identity, rest)) if sealed || rest.is_empty() => Ok((identity, sealed)),
@@ -281,7 +287,8 @@ fn decode(record: &[u8]) -> io::Result<(Identity, bool)> {
         (Some((format, _)), true) => Err(io::Error::new(
             io::ErrorKind::Unsupported,
             format!(
-                "format {format} is not known, this build knows {FORMAT}; start the version that wrote it, or a newer one"
+                "format {format} is not known, this build knows {FORMAT}; start the version that \
+                 wrote it, or a newer one"
             ),
         )),
         _ => Err(damaged("the record does not match its checksum")),
@@ -466,12 +473,7 @@ mod tests {
 
     #[test]
     fn a_record_without_a_checksum_is_read_and_gets_one() {
-        let digits = WITHOUT_CHECKSUM
-            .as_bytes()
-            .chunks(2)
-            .map(|pair| std::str::from_utf8(pair).expect("text"));
-        let record: Vec<u8> =
-            digits.map(|pair| u8::from_str_radix(pair, 16).expect("a number")).collect();
+        let record = hex::decode(WITHOUT_CHECKSUM).expect("hex digits");
         let dir = tempfile::tempdir().expect("a directory");
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
 

@@ -21,8 +21,8 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_common::{
     auth::{self, Caller},
+    counters::Proto,
     error::RequestError,
-    meters::Proto,
 };
 use quorate_model::{Answer, Code, Event, EventKind, Reply, SessionId, Xid, Zxid, limits};
 use quorate_proto::{
@@ -43,7 +43,7 @@ use crate::session::{
     handle::Connection,
     outbox::{Nodes, Out, WatchMessage},
     reads, tokens,
-    watches::Order,
+    watches::WatchSpec,
     writes,
 };
 
@@ -91,6 +91,7 @@ impl Native {
                 ),
             ));
         }
+
         let cluster = services.handle.cluster();
         if !hello.cluster.is_empty() && cluster.to_be_bytes() != hello.cluster[..] {
             return Err(RequestError::new(
@@ -98,6 +99,7 @@ impl Native {
                 format!("this node belongs to cluster {cluster:032x}, the client expects another"),
             ));
         }
+
         let mut identities = caller.identities()?;
         let free = limits::IDENTITIES_MAX - identities.len();
         if hello.credentials.len() > free {
@@ -107,12 +109,14 @@ impl Native {
                 format!("too many credentials: {count}, limit {free}"),
             ));
         }
+
         let wait = Instant::now() + CATCH_UP_DEADLINE;
         // A restarted node must not show an older state than it showed before it stopped.
         if !matches!(timeout_at(wait, services.handle.recovered()).await, Ok(Ok(()))) {
             return Err(services.registry.proposer().no_leader());
         }
         reach(&services.handle, Zxid(hello.last_zxid), wait).await?;
+
         let mut expires_ms = u64::MAX;
         for v1::Credential { scheme, auth } in &hello.credentials {
             let identity = match scheme.as_str() {
@@ -132,6 +136,7 @@ impl Native {
                 identities.push(identity);
             }
         }
+
         let client: String = hello.client.chars().filter(|c| !c.is_control()).take(128).collect();
         let connection = services.register(Proto::Native, caller, client, identities)?;
         connection.expires_at(expires_ms);
@@ -170,6 +175,7 @@ impl Native {
     fn welcome_frame(&self, connection: &Connection) -> v1::ServerFrame {
         let attached = connection.attached();
         let handle = &self.services.handle;
+
         let welcome = v1::Welcome {
             session: attached.map_or(0, |a| a.session.0),
             generation: attached.map_or(0, |a| a.generation),
@@ -198,8 +204,8 @@ impl Native {
             };
             match frame {
                 Ok(Some(frame)) => {
-                    if let Err(trouble) = self.handle_frame(&connection, frame.into()) {
-                        connection.outbox.close(trouble.code, trouble.detail);
+                    if let Err(error) = self.handle_frame(&connection, frame.into()) {
+                        connection.outbox.close(error.code, error.detail);
                         break;
                     }
                     connection.outbox.wake();
@@ -214,6 +220,7 @@ impl Native {
                 }
             }
         }
+
         // The response stream still sends the goodbye; the connection is removed when that stream
         // is dropped.
         over.cancelled().await;
@@ -227,22 +234,31 @@ impl Native {
     ) -> (Option<RegisteredConnection>, Outgoing) {
         let welcomed = match hello {
             Ok(hello) => self.welcome(caller, hello).await,
-            Err(trouble) => Err(trouble),
+            Err(error) => Err(error),
         };
+
         match welcomed {
             Ok((connection, welcome)) => {
                 let outgoing =
                     Outgoing::new(connection.clone(), self.services.clone(), Some(welcome));
                 (Some(connection), outgoing)
             }
-            Err(trouble) => {
+            Err(error) => {
                 let peer = caller.address.clone();
                 let registry = &self.services.registry;
                 let node = registry.node();
-                let code = trouble.code.name();
-                tracing::warn!(target: LOG_TARGET, %node, peer, code, detail = %trouble, "connection refused");
-                registry.meters().refuse_connection(trouble.code);
-                self.services.refused(caller, &trouble);
+                let code = error.code.name();
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %node,
+                    peer,
+                    code,
+                    detail = %error,
+                    "connection refused"
+                );
+                registry.meters().refuse_connection(error.code);
+                self.services.refused(caller, &error);
+
                 let meters = registry.meters().clone();
                 let refused = Connection::new(
                     0,
@@ -254,7 +270,7 @@ impl Native {
                     meters,
                 );
                 let closed_connection = Arc::new(refused);
-                closed_connection.outbox.close(trouble.code, trouble.detail);
+                closed_connection.outbox.close(error.code, error.detail);
                 (None, Outgoing::new(closed_connection, self.services.clone(), None))
             }
         }
@@ -272,7 +288,7 @@ impl Native {
         let Requested { first_requests, rest: frame } = frame;
         let services = &self.services;
         let now = Instant::now();
-        if connection.is_over(services.clock.wall_ms()) {
+        if connection.is_expired(services.clock.wall_ms()) {
             return Err(expired());
         }
         if frame.hello.is_some() {
@@ -281,6 +297,7 @@ impl Native {
                 "a second Hello on one connection",
             ));
         }
+
         if let Some(attached) = connection.attached() {
             services.expiry.record_activity(attached.session);
             if frame.ping != 0 {
@@ -289,6 +306,7 @@ impl Native {
         } else if frame.ping != 0 {
             connection.outbox.push(Out::Pong(frame.ping));
         }
+
         let mut requests = Requests {
             reads: services.reads.batch(connection, now),
             writes: writes::Batch::new(connection, services.registry.proposer(), frame.acked, now),
@@ -298,10 +316,11 @@ impl Native {
         requests.reads.flush();
         requests.writes.flush();
         added?;
-        for order in frame.watches {
-            let order = convert::Order::try_from(order)
+
+        for spec in frame.watches {
+            let spec = convert::Order::try_from(spec)
                 .map_err(|m| RequestError::new(m.code(), m.to_string()))?;
-            self.watch(connection, order);
+            self.watch(connection, spec);
         }
         for watch in frame.unwatch {
             let watches = services.watches.clone();
@@ -311,35 +330,37 @@ impl Native {
         Ok(())
     }
 
-    fn watch(&self, connection: &Arc<Connection>, order: convert::Order) {
-        let order = Order {
-            id: order.id,
-            path: order.path.into(),
-            mode: order.mode,
-            kind: order.kind,
-            after: order.from.map(|(zxid, index)| (zxid, index.unwrap_or(u32::MAX))),
-            acl_events: order.acl_events,
-            with_values: order.with_values,
+    fn watch(&self, connection: &Arc<Connection>, spec: convert::Order) {
+        let spec = WatchSpec {
+            id: spec.id,
+            path: spec.path.into(),
+            mode: spec.mode,
+            kind: spec.kind,
+            after: spec.from.map(|(zxid, index)| (zxid, index.unwrap_or(u32::MAX))),
+            acl_events: spec.acl_events,
+            with_values: spec.with_values,
         };
+
         let watches = self.services.watches.clone();
         let connection = connection.clone();
         let handle = self.services.handle.clone();
-        let arm = move |handle: &raft::Handle, order: Order| {
+        let arm = move |handle: &raft::Handle, spec: WatchSpec| {
             handle.on_state(Box::new(move |state| {
-                watches.lock().add(state, &connection, order);
+                watches.lock().add(state, &connection, spec);
                 connection.wake();
             }));
         };
-        match order.after {
+
+        match spec.after {
             Some((after, _)) if after > handle.zxid() => {
                 // The client has seen a newer state than this node's: wait for it. If it does not
                 // arrive, adding the watch fails with `Behind`.
                 tokio::spawn(async move {
                     let _ = reach(&handle, after, Instant::now() + CATCH_UP_DEADLINE).await;
-                    arm(&handle, order);
+                    arm(&handle, spec);
                 });
             }
-            _ => arm(&handle, order),
+            _ => arm(&handle, spec),
         }
     }
 }
@@ -370,6 +391,7 @@ impl Requests<'_> {
                 FrequentOp::Set { .. } => self.add(xid, op.into())?,
             }
         }
+
         for request in rest {
             if !request.trace.is_empty() {
                 connection.trace(request.xid, &request.trace);
@@ -491,6 +513,7 @@ impl Outgoing {
         if self.welcome.is_some() || !self.queue.is_empty() {
             return Poll::Ready(true);
         }
+
         let has_more = ready!(self.connection.outbox.poll_drain(cx, &mut self.queue));
         if has_more && self.connection.outbox.behind.swap(false, Ordering::Relaxed) {
             let watches = self.services.watches.clone();
@@ -524,6 +547,7 @@ impl Outgoing {
         if let Some(welcome) = self.welcome.take() {
             return welcome;
         }
+
         let mut frame = v1::ServerFrame::default();
         let mut bytes = 0;
         while let Some(out) = self.queue.pop_front() {
@@ -582,6 +606,7 @@ impl Outgoing {
                     break;
                 }
             }
+
             if bytes >= FRAME_GOAL_BYTES {
                 break;
             }

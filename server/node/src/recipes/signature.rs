@@ -30,7 +30,7 @@ impl PublicKey {
 
 impl std::fmt::Display for PublicKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&hex(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -74,7 +74,7 @@ impl Signature {
 
     /// Returns the content of a signature file.
     pub fn to_text(&self) -> String {
-        format!("{FILE_MARK} {} {}\n", self.key, hex(&self.signature))
+        format!("{FILE_MARK} {} {}\n", self.key, hex::encode(self.signature))
     }
 
     /// Parses a signature file.
@@ -135,15 +135,23 @@ pub fn check(trusted: &[PublicKey], admitted: &Admitted, signature: &[u8]) -> Re
     let keys: Vec<trust::Key> = trusted.iter().map(|key| key.0).collect();
     trust::check(&keys, &message(admitted), signature).map_err(|why| match why {
         SignatureError::Unsigned => format!(
-            "{name} is not signed, and this node accepts only components that are signed with a key of \
-             recipes.trusted_keys; sign it with `quorate recipe sign`"
+            "{name} is not signed, and this node accepts only components that are signed with a \
+             key of recipes.trusted_keys; sign it with `quorate recipe sign`"
         ),
-        SignatureError::Malformed(bytes) => format!("a signature of {bytes} bytes, expected {}", trust::SIGNED_BYTES),
+        SignatureError::Malformed(bytes) => {
+            format!("a signature of {bytes} bytes, expected {}", trust::SIGNED_BYTES)
+        }
         SignatureError::Wrong(key) => {
-            format!("the signature of key {} is not of this component ({name}); sign it again", PublicKey(key))
+            format!(
+                "the signature of key {} is not of this component ({name}); sign it again",
+                PublicKey(key)
+            )
         }
         SignatureError::UntrustedKey(key) => {
-            format!("{name} was signed with key {}, which is not in this node's recipes.trusted_keys", PublicKey(key))
+            format!(
+                "{name} was signed with key {}, which is not in this node's recipes.trusted_keys",
+                PublicKey(key)
+            )
         }
     })
 }
@@ -152,19 +160,10 @@ fn message(admitted: &Admitted) -> Vec<u8> {
     trust::message(&admitted.author, admitted.plugin, &admitted.descriptor)
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Parses exactly `N` bytes from hex digits.
 fn bytes_of<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.len() != 2 * N || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
     let mut bytes = [0; N];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
+    hex::decode_to_slice(text, &mut bytes).ok()?;
     Some(bytes)
 }
 
@@ -199,7 +198,7 @@ mod tests {
         for trusted in [&[][..], &[key], &[other, key]] {
             assert_eq!(check(trusted, &admitted(1), &bytes), Ok(()));
         }
-        assert_eq!(check(&[], &admitted(1), &[]), Ok(()), "nobody asks for a signature");
+        assert_eq!(check(&[], &admitted(1), &[]), Ok(()), "no signature is required");
 
         let why = |trusted: &[PublicKey], admitted: &Admitted, bytes: &[u8]| {
             check(trusted, admitted, bytes).expect_err("refused")

@@ -1,5 +1,5 @@
-//! [`Reader`]: the read barrier. After it, this node's own state has everything that was committed when the barrier
-//! began.
+//! [`Reader`]: the read barrier. After it, this node's own state has everything that was committed
+//! when the barrier began.
 //!
 //! On the leader, a quorum confirms the leadership (ReadIndex); other nodes ask the leader on the
 //! forward link. The caller starts a barrier only for reads that have already arrived, so a read
@@ -35,7 +35,7 @@ const ROUND_MAX: Duration = Duration::from_millis(2_000);
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Time between two checks whether the node has gone out of service.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Executes read barriers.
 #[derive(Clone, Debug)]
@@ -100,7 +100,7 @@ impl Reader {
     /// Resolves when this node is out of service.
     pub async fn out_of_service(&self) {
         while self.in_service() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 
@@ -118,6 +118,7 @@ impl Reader {
         if quorate_tree::mutants::is_on(quorate_tree::mutants::Mutant::StaleRead) {
             return Ok(());
         }
+
         let mut routes = self.proposer.routes();
         self.handle.want_view();
         loop {
@@ -126,6 +127,7 @@ impl Reader {
                 let route = routes.borrow_and_update();
                 (route.leader, route.link.clone())
             };
+
             let index = if leader == Some(self.node) {
                 timeout_at(round, self.handle.read_index()).await.ok().and_then(Result::ok)
             } else if let Some(link) = link {
@@ -133,6 +135,7 @@ impl Reader {
             } else {
                 None
             };
+
             if let Some(index) = index {
                 self.contact.confirm();
                 return self.applied(index, deadline).await;
@@ -140,6 +143,7 @@ impl Reader {
             if Instant::now() >= deadline {
                 return Err(self.proposer.no_leader());
             }
+
             // Wait for another route, but not for long: the same leader may answer the next round.
             let pause = (Instant::now() + Duration::from_millis(20)).min(deadline);
             if let Ok(Err(_)) = timeout_at(pause, routes.changed()).await {
@@ -193,6 +197,7 @@ impl Reader {
     pub async fn view(&self, deadline: Instant) -> Result<Arc<quorate_tree::View>, RequestError> {
         let mut viewed = self.handle.viewed();
         let now = self.handle.zxid();
+
         loop {
             viewed.mark_unchanged();
             if let Some(view) = self.handle.view(now) {

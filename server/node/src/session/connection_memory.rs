@@ -29,11 +29,13 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
+
         let connections = registry.connections();
         let queued: usize = connections.iter().map(|connection| connection.outbox.bytes()).sum();
         if queued + watches.lock().registered_total() * WATCH_BYTES <= limit {
             continue;
         }
+
         let usage = {
             let watches = watches.lock();
             let memory_of = |connection: &Arc<Connection>| {
@@ -44,6 +46,7 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
                 .map(|connection| (memory_of(connection), connection.clone()))
                 .collect()
         };
+
         for (bytes, connection) in over_limit(usage, limit) {
             let node = connection.node;
             let peer = &connection.peer;
@@ -56,8 +59,8 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
                 "connections use too much memory: the largest one was closed"
             );
             let message = format!(
-                "the watches and queues of all connections use more than {limit} bytes (limits.connection_bytes), and \
-                 this connection uses most"
+                "the watches and queues of all connections use more than {limit} bytes \
+                 (limits.connection_bytes), and this connection uses most"
             );
             connection.outbox.close(Code::Overloaded, message);
         }
@@ -83,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_that_hold_most_make_room_for_the_others() {
+    fn the_connections_that_use_most_are_closed_first() {
         assert_eq!(over_limit(vec![(10, 'a'), (50, 'b'), (30, 'c')], 90), []);
         assert_eq!(over_limit(vec![(10, 'a'), (50, 'b'), (30, 'c')], 89), [(50, 'b')]);
         assert_eq!(over_limit(vec![(10, 'a'), (50, 'b'), (30, 'c')], 39), [(50, 'b'), (30, 'c')]);

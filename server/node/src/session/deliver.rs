@@ -1,5 +1,5 @@
-//! [`Delivery`]: sends the results of applied entries to the connections of this node, on the apply thread, in log
-//! order.
+//! [`Delivery`]: sends the results of applied entries to the connections of this node, on the apply
+//! thread, in log order.
 //!
 //! Step 9 in the path of a write. For each entry, events come first, then the reply, then changes
 //! of sessions. After each batch, when the new view is published, [`wake_writers`] wakes all
@@ -28,12 +28,16 @@ const LOG_TARGET: &str = "quorate_server::session::deliver";
 
 /// What the services for feature flags have to check for changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FlagNews {
+pub struct FlagChanges {
     /// Zxid of the last entry that changed a flag set or the permissions of clients.
     pub zxid: Zxid,
     /// Number of changes of grants, roles, tokens or the trust in certificates.
     pub credentials: u64,
 }
+
+/// The name of [`FlagChanges`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `FlagChanges`")]
+pub type FlagNews = FlagChanges;
 
 /// Receives the results of the state machine.
 #[derive(Debug)]
@@ -45,7 +49,7 @@ pub struct Delivery {
     points: Arc<Points>,
     dirty: Vec<Arc<Connection>>,
     concerned: mpsc::UnboundedSender<Vec<Arc<Connection>>>,
-    flags: watch::Sender<FlagNews>,
+    flags: watch::Sender<FlagChanges>,
 }
 
 impl Delivery {
@@ -58,15 +62,15 @@ impl Delivery {
         ticks: Arc<Ticks>,
         points: Arc<Points>,
         concerned: mpsc::UnboundedSender<Vec<Arc<Connection>>>,
-        flags: watch::Sender<FlagNews>,
+        flags: watch::Sender<FlagChanges>,
     ) -> Self {
         Self { registry, watches, expiry, ticks, points, dirty: Vec::new(), concerned, flags }
     }
 
     fn report_flags(&self, zxid: Zxid, credentials_changed: bool) {
-        self.flags.send_modify(|news| {
-            news.zxid = zxid;
-            news.credentials += u64::from(credentials_changed);
+        self.flags.send_modify(|change| {
+            change.zxid = zxid;
+            change.credentials += u64::from(credentials_changed);
         });
     }
 
@@ -116,8 +120,8 @@ impl Delivery {
     fn close_revoked(&self, state: &State) {
         for connection in self.registry.connections() {
             let logged = connection.logged();
-            let mut tokens = logged.iter().filter(|who| who.scheme == TOKEN);
-            if tokens.any(|who| !state.access().is_valid(who, state.wall_ms())) {
+            let mut tokens = logged.iter().filter(|identity| identity.scheme == TOKEN);
+            if tokens.any(|identity| !state.access().is_valid(identity, state.wall_ms())) {
                 connection.close_unauthenticated("the token was revoked; connect with another one");
             }
         }
@@ -141,6 +145,7 @@ impl Delivery {
             self.registry.attach(*session, connection);
             Self::send_pending(state, *session, connection);
             self.touch(connection.clone());
+
             let node = self.registry.node();
             let peer = &connection.peer;
             let client = &connection.client;
@@ -171,18 +176,20 @@ impl Delivery {
                 }
             }
         }
+
         // The caller may have stopped waiting.
         let _ = waiter.reply.send(reply);
     }
 
-    fn news(&self, zxid: Zxid, news: &SessionNews) {
+    fn session_changed(&self, zxid: Zxid, change: &SessionNews) {
         let here = self.registry.node();
         let meters = self.registry.meters();
-        match *news {
+        match *change {
             SessionNews::Attached { session, generation, timeout_ms, node } => {
                 if generation > 1 {
                     meters.sessions_moved.fetch_add(1, Ordering::Relaxed);
                 }
+
                 self.expiry.attached(session, generation, timeout_ms);
                 let older = self.registry.holder(session).is_some_and(|connection| {
                     connection.attached().is_some_and(|attached| attached.generation < generation)
@@ -204,21 +211,42 @@ impl Delivery {
                 if expired {
                     meters.sessions_expired.fetch_add(1, Ordering::Relaxed);
                 }
+
                 // Logged at `info` only on the node of the session and on the leader; the others
                 // would log thousands of them.
                 let concerned =
                     self.expiry.term().is_some() || self.registry.holder(session).is_some();
                 match (expired, concerned) {
                     (true, true) => {
-                        tracing::info!(target: LOG_TARGET, node = %here, %session, %zxid, "session expired")
+                        tracing::info!(
+                            target: LOG_TARGET,
+                            node = %here,
+                            %session,
+                            %zxid,
+                            "session expired"
+                        )
                     }
                     (false, true) => {
-                        tracing::info!(target: LOG_TARGET, node = %here, %session, %zxid, "session closed")
+                        tracing::info!(
+                            target: LOG_TARGET,
+                            node = %here,
+                            %session,
+                            %zxid,
+                            "session closed"
+                        )
                     }
                     (..) => {
-                        tracing::debug!(target: LOG_TARGET, node = %here, %session, %zxid, expired, "session ended")
+                        tracing::debug!(
+                            target: LOG_TARGET,
+                            node = %here,
+                            %session,
+                            %zxid,
+                            expired,
+                            "session ended"
+                        )
                     }
                 }
+
                 self.expiry.ended(session);
                 self.registry.detach(session, Code::SessionExpired);
             }
@@ -228,14 +256,16 @@ impl Delivery {
 
 impl Deliver for Delivery {
     fn applied(&mut self, state: &State, applied: Applied) {
-        if Points::is_one(&applied) {
-            self.points.pass(applied.zxid, state.digest());
+        if Points::is_point(&applied) {
+            self.points.add(applied.zxid, state.digest());
         }
+
         if applied.access_changed
             || applied.changes.iter().any(|change| change.path.starts_with("/flags/"))
         {
             self.report_flags(applied.zxid, applied.access_changed);
         }
+
         let mut granted = false;
         let reply = applied
             .reply
@@ -246,12 +276,14 @@ impl Deliver for Delivery {
             // the reply is in its outbox.
             self.touch(connection.clone());
         }
+
         if !applied.changes.is_empty() {
             let mut watches = self.watches.lock();
             for change in &applied.changes {
                 watches.deliver(state, change, &mut self.dirty);
             }
         }
+
         if let Some((connection, (session, seq, verdict))) = reply {
             if connection.answer(
                 self.registry.proposer(),
@@ -263,6 +295,7 @@ impl Deliver for Delivery {
             }
             self.touch(connection);
         }
+
         for (session, seq, zxid, mut answer) in applied.completions {
             if let Some(connection) = self.registry.holder(session) {
                 if !state.may_receive_answer(&connection.subject().identities, session, seq) {
@@ -273,6 +306,7 @@ impl Deliver for Delivery {
                 granted = true;
             }
         }
+
         for (session, notice) in applied.notices {
             if let Some(connection) = self.registry.holder(session)
                 && state.may_receive_from(&connection.subject().identities, &notice.instance)
@@ -281,8 +315,9 @@ impl Deliver for Delivery {
                 self.touch(connection);
             }
         }
-        for news in &applied.sessions {
-            self.news(applied.zxid, news);
+
+        for change in &applied.sessions {
+            self.session_changed(applied.zxid, change);
         }
         if applied.access_changed {
             self.close_revoked(state);
@@ -290,6 +325,7 @@ impl Deliver for Delivery {
         for (origin, reply) in applied.origins {
             self.answer_origin(state, applied.zxid, origin, reply);
         }
+
         if granted {
             // Other calls may be queued behind the one that was answered, and the rest of the batch
             // may run recipes for long.
@@ -311,9 +347,11 @@ impl Deliver for Delivery {
         self.expiry.installed(state);
         self.close_revoked(state);
         self.report_flags(state.last_zxid(), true);
+
         // Events first, as with an entry: no reply may leave before the events that the client has
         // missed.
         self.watches.lock().installed(state, &mut self.dirty);
+
         for (session, connection) in self.registry.attached() {
             let generation = connection.attached().map_or(0, |attached| attached.generation);
             match state.session(session) {
@@ -337,6 +375,7 @@ impl Deliver for Delivery {
                 }
             }
         }
+
         self.wake();
     }
 }
@@ -366,14 +405,14 @@ mod tests {
     use super::*;
     use crate::{
         replication::propose::Proposer,
-        session::{outbox::WatchMessage, watches::Order},
+        session::{outbox::WatchMessage, watches::WatchSpec},
     };
-    use quorate_common::meters::{Meters, Proto};
+    use quorate_common::counters::{Meters, Proto};
 
     /// A client of either protocol watches a znode and creates it; the node receives the entry as
     /// part of a snapshot.
     #[test]
-    fn rule_17_what_a_snapshot_skipped_is_told_before_the_reply_that_shows_it() {
+    fn rule_17_what_a_snapshot_skipped_is_sent_before_the_reply_that_shows_it() {
         let meters = Arc::<Meters>::default();
         let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
         let (registry, _gaps) =
@@ -410,7 +449,7 @@ mod tests {
             let session = SessionId(state.last_zxid().0);
             let connection = registry
                 .connect(proto, String::new(), String::new(), Vec::new())
-                .expect("there is room");
+                .expect("is within the limit");
 
             connection.attach(session, 1, 10_000, 0);
             registry.attach(session, &connection);
@@ -420,14 +459,21 @@ mod tests {
             if proto == Proto::Native {
                 let path = path.into();
                 let with_values = false;
-                let order =
-                    Order { id: 1, path, mode, kind, after: None, acl_events: false, with_values };
-                watches.lock().add(&state, &connection, order);
+                let order = WatchSpec {
+                    id: 1,
+                    path,
+                    mode,
+                    kind,
+                    after: None,
+                    acl_events: false,
+                    with_values,
+                };
+                watches.lock().add(&state, &connection, spec);
             } else {
                 watches
                     .lock()
                     .register(&connection, seen, path, mode, kind)
-                    .expect("there is room");
+                    .expect("is within the limit");
             }
 
             let write =

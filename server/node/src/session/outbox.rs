@@ -19,7 +19,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_common::meters::Meters;
+use quorate_common::counters::Meters;
 use quorate_model::{Answer, CallAnswer, Code, EventKind, Notice, Refusal, Reply, Stat, Zxid};
 use quorate_tree::{Change, Value};
 use tokio::{sync::Notify, time::Instant};
@@ -77,7 +77,7 @@ pub struct Nodes {
     /// The id of each request, the length of its value unless that is null, and the stat.
     answers: Vec<(u64, Option<u32>, Stat)>,
     values: Vec<u8>,
-    /// Number of answers for which the first one makes room.
+    /// Number of answers for which the first one reserves memory.
     expected: usize,
 }
 
@@ -274,6 +274,7 @@ impl Outbox {
     pub fn push_event_within(&self, max_bytes: usize, watch: u64, message: WatchMessage) -> bool {
         let out = Out::Watch { watch, message };
         let weight = out.weight();
+
         let mut inner = self.inner.lock();
         if inner.closed || inner.dropped {
             return true;
@@ -283,6 +284,7 @@ impl Outbox {
             self.behind.store(true, Ordering::Relaxed);
             return false;
         }
+
         if let Out::Watch { message: WatchMessage::Changed { change, .. }, .. } = &out {
             self.newest_delivered.fetch_max(change.zxid.0, Ordering::Release);
         }
@@ -326,11 +328,13 @@ impl Outbox {
             }
             return Poll::Pending;
         }
+
         std::mem::swap(&mut inner.items, out);
         inner.reply_bytes = 0;
         inner.event_bytes = 0;
         let events_since = inner.events_since.take();
         drop(inner);
+
         if let Some(since) = events_since {
             self.meters.delivery.time(since.elapsed());
         }
@@ -410,13 +414,13 @@ mod tests {
         assert!(matches!(items.back(), Some(Out::Pong(7))));
         assert!(
             outbox.behind.load(Ordering::Relaxed),
-            "whoever drains it is told that one found no room"
+            "the writer learns that an event didn't fit"
         );
-        assert!(outbox.push_event(1, WatchMessage::Progress(Zxid(2))), "draining makes room");
+        assert!(outbox.push_event(1, WatchMessage::Progress(Zxid(2))), "draining frees space");
     }
 
     #[test]
-    fn outbox_knows_the_newest_state_that_it_told_of() {
+    fn outbox_knows_the_newest_state_that_it_has_sent() {
         let outbox = Outbox::default();
         let notice = |zxid| {
             Out::Notice(Notice { zxid: Zxid(zxid), index: 0, instance: "i".into(), payload: None })
@@ -433,6 +437,7 @@ mod tests {
             notice(6),
             Out::Pong(9),
         ];
+
         let newest = messages.map(|out| {
             outbox.push(out);
             outbox.delivered_up_to().0

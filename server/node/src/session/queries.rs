@@ -1,4 +1,5 @@
-//! [`Queries`]: runs queries to recipes on a thread of their own, with the stack that a component needs.
+//! [`Queries`]: runs queries to recipes on a thread of their own, with the stack that a component
+//! needs.
 //!
 //! A query is a read that a component answers from a view. Fuel bounds each run, and the limit of
 //! unanswered reads per connection bounds the queue. Not here: barriers and views (`reads.rs`), the
@@ -39,7 +40,7 @@ impl Queries {
     ///
     /// Errors: the system can't start one.
     pub fn spawn(kind: &WorkerKind, recipes: Arc<dyn Recipes>) -> io::Result<Self> {
-        let lane = Worker::spawn(kind, "query", STACK_BYTES, move |jobs: &mut Vec<Job>| {
+        let worker = Worker::spawn(kind, "query", STACK_BYTES, move |jobs: &mut Vec<Job>| {
             for Job { view, subject, query, reply } in jobs.drain(..) {
                 let result = match view.run_query(&*recipes, &subject, &query) {
                     Ok(result) => Ok(result.map(Answer::Queried)),
@@ -48,7 +49,7 @@ impl Queries {
                 reply(result);
             }
         })?;
-        Ok(Self(Arc::new(lane)))
+        Ok(Self(Arc::new(worker)))
     }
 
     /// Runs a query; `reply` is called with its result on that thread.

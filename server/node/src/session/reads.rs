@@ -1,5 +1,5 @@
-//! [`Reads`]: executes reads. They pass the barrier in batches, wait until the earlier writes of their session are
-//! answered, and are then served from the published view.
+//! [`Reads`]: executes reads. They pass the barrier in batches, wait until the earlier writes of
+//! their session are answered, and are then served from the published view.
 //!
 //! One task takes all linearizable reads that wait, passes one barrier for them and serves them;
 //! those that arrive meanwhile form the next round. Another task keeps the reads that cannot be
@@ -16,8 +16,8 @@ use std::{
 };
 
 use quorate_common::{
+    counters::{Bound, Op, Outcome},
     error::RequestError,
-    meters::{Bound, Op, Outcome},
 };
 use quorate_model::{Answer, Code, Query, Read, Refusal, Zxid};
 use quorate_tree::{Access, View, access::needs_of_read};
@@ -39,10 +39,10 @@ const DRAIN_MAX: usize = 8192;
 /// Maximum number of reads in one job, which bounds the size of the message that answers them.
 const JOB_MAX_READS: usize = 256;
 
-/// Number of reads for which a job with more than one makes room at once.
+/// Number of reads for which a job with more than one reserves memory at once.
 const JOB_USUAL_READS: usize = 16;
 
-/// Room for the path of each of these reads, in bytes.
+/// Memory reserved for the path of each of these reads, in bytes.
 const USUAL_PATH_BYTES: usize = 32;
 
 /// Reads with their xids. The paths of `get`s share one buffer, so that none needs an allocation.
@@ -176,18 +176,20 @@ impl Reads {
             min_zxid: min_zxid.max(self.reader.zxid()),
             since,
         };
+
         if connection.reads.fetch_add(count, Ordering::Relaxed) + count > READS_MAX {
             connection.meters().throttle(Bound::Reads);
             let detail = format!("too many reads under way on this connection: limit {READS_MAX}");
             return refuse_job(&job, RequestError::new(Code::Overloaded, detail));
         }
+
         let queue = if !local {
             &self.linear
         } else if job.unblocked()
             && let Some(view) = self.reader.view_at(job.min_zxid)
         {
-            if let Some(trouble) = self.out_of_contact(&job.connection) {
-                refuse_job(&job, trouble);
+            if let Some(error) = self.out_of_contact(&job.connection) {
+                refuse_job(&job, error);
             } else {
                 self.serve(&view, &job, Instant::now());
             }
@@ -195,6 +197,7 @@ impl Reads {
         } else {
             &self.waiting
         };
+
         // Fails only while the node closes, and closing notifies the connection.
         let _ = queue.send(job);
     }
@@ -208,8 +211,8 @@ impl Reads {
             RequestError::new(
                 Code::NoLeader,
                 format!(
-                    "this node has had no contact with a leader for {age_ms} ms, longer than the session's \
-                         timeout of {timeout_ms} ms"
+                    "this node has had no contact with a leader for {age_ms} ms, longer than the \
+                     session's timeout of {timeout_ms} ms"
                 ),
             )
         })
@@ -222,6 +225,7 @@ impl Reads {
         let subject = connection.subject();
         let took = now - *since;
         let mut nodes = Nodes::new(view.zxid(), requests.len());
+
         for (xid, wanted) in &requests.reads {
             if let Wanted::Get(path) = wanted
                 && requests.len() > 1
@@ -260,6 +264,7 @@ impl Reads {
                 since.elapsed(),
             );
         }
+
         let zxid = view.zxid();
         let access = view.access().clone();
         self.queries.submit(view.clone(), connection.subject(), query.clone(), move |result| {
@@ -267,7 +272,7 @@ impl Reads {
                 Ok(result) => {
                     answer(&connection, (xid, &read), (zxid, &access), result, since.elapsed())
                 }
-                Err(trouble) => refuse_read(&connection, (xid, &read), trouble, since.elapsed()),
+                Err(error) => refuse_read(&connection, (xid, &read), error, since.elapsed()),
             }
             connection.wake();
         });
@@ -303,15 +308,16 @@ impl Reads {
             let deadline = jobs.iter().map(Job::deadline).min().expect("at least one");
             let view = match self.reader.barrier(deadline).await {
                 Ok(()) => self.reader.view(deadline).await,
-                Err(trouble) => Err(trouble),
+                Err(error) => Err(error),
             };
+
             let now = Instant::now();
             for mut job in jobs.drain(..) {
                 match &view {
-                    Err(trouble) if trouble.code != Code::Closing && now < job.deadline() => {
+                    Err(error) if error.code != Code::Closing && now < job.deadline() => {
                         let _ = self.linear.send(job);
                     }
-                    Err(trouble) => fail(job, trouble.clone(), &mut dirty),
+                    Err(error) => fail(job, error.clone(), &mut dirty),
                     Ok(view) if job.unblocked() && view.zxid() >= job.min_zxid => {
                         self.serve_and_mark(view, job, now, &mut dirty);
                     }
@@ -330,14 +336,18 @@ impl Reads {
         let mut dirty = Vec::new();
         let mut tick = tokio::time::interval(Duration::from_millis(100));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         loop {
             tokio::select! { biased;
-                changed = viewed.changed(), if !waiting.is_empty() => if changed.is_err() { return; },
+                changed = viewed.changed(), if !waiting.is_empty() => {
+                    if changed.is_err() { return; }
+                }
                 count = queue.recv_many(&mut waiting, DRAIN_MAX) => {
                     if count == 0 { return; }
                 }
                 _ = tick.tick(), if !waiting.is_empty() => {}
             }
+
             let now = Instant::now();
             // Requested before the checks: an entry that is applied later then ends with a new
             // view, which wakes this task again.
@@ -346,13 +356,13 @@ impl Reads {
                 let unblocked = job.unblocked();
                 if unblocked && let Some(view) = self.reader.view_at(job.min_zxid) {
                     match self.out_of_contact(&job.connection) {
-                        Some(trouble) => fail(job, trouble, &mut dirty),
+                        Some(error) => fail(job, error, &mut dirty),
                         None => {
                             self.serve_and_mark(&view, job, now, &mut dirty);
                         }
                     }
                 } else if now >= job.deadline() {
-                    let trouble = if unblocked {
+                    let error = if unblocked {
                         RequestError::new(
                             Code::Behind,
                             format!(
@@ -367,11 +377,12 @@ impl Reads {
                             "an earlier write of the session was not answered in time",
                         )
                     };
-                    fail(job, trouble, &mut dirty);
+                    fail(job, error, &mut dirty);
                 } else if !job.connection.outbox.is_closed() {
                     waiting.push(job);
                 }
             }
+
             wake(&mut dirty);
         }
     }
@@ -463,6 +474,7 @@ fn answer(
         Err(refusal) => (Outcome::Refused, Some(refusal.code)),
     };
     connection.ended(xid, zxid, Op::from(read), outcome, code, took);
+
     let detail = match code {
         Some(Code::NoAuth) => {
             connection.refused(Op::from(read), &needs_of_read(read), access, zxid)
@@ -487,23 +499,23 @@ fn answer_gets(connection: &Connection, nodes: &mut Nodes, took: Duration) {
 fn refuse_read(
     connection: &Connection,
     (xid, read): (u64, &Read),
-    trouble: RequestError,
+    error: RequestError,
     took: Duration,
 ) {
     connection.reads.fetch_sub(1, Ordering::Relaxed);
-    connection.ended(xid, Zxid(0), Op::from(read), Outcome::RequestError, Some(trouble.code), took);
-    refuse(connection, xid, trouble);
+    connection.ended(xid, Zxid(0), Op::from(read), Outcome::Trouble, Some(error.code), took);
+    refuse(connection, xid, error);
 }
 
-fn refuse_job(job: &Job, trouble: RequestError) {
+fn refuse_job(job: &Job, error: RequestError) {
     let took = job.since.elapsed();
     for (xid, wanted) in &job.requests.reads {
-        refuse_read(&job.connection, (*xid, &job.requests.read(wanted)), trouble.clone(), took);
+        refuse_read(&job.connection, (*xid, &job.requests.read(wanted)), error.clone(), took);
     }
 }
 
-fn fail(job: Job, trouble: RequestError, dirty: &mut Vec<Arc<Connection>>) {
-    refuse_job(&job, trouble);
+fn fail(job: Job, error: RequestError, dirty: &mut Vec<Arc<Connection>>) {
+    refuse_job(&job, error);
     if job.connection.mark_dirty() {
         dirty.push(job.connection);
     }
@@ -516,11 +528,11 @@ fn wake(dirty: &mut Vec<Arc<Connection>>) {
 }
 
 /// Answers any request with an error.
-pub fn refuse(connection: &Connection, xid: u64, trouble: RequestError) {
+pub fn refuse(connection: &Connection, xid: u64, error: RequestError) {
     connection.outbox.push(Out::Answered {
         xid,
         zxid: Zxid(0),
-        result: Err(Refusal::from(trouble.code)),
-        detail: trouble.detail,
+        result: Err(Refusal::from(error.code)),
+        detail: error.detail,
     });
 }

@@ -1,4 +1,5 @@
-//! [`Registry`]: all client connections of this node, and the commands without a session that wait for their result.
+//! [`Registry`]: all client connections of this node, and the commands without a session that wait
+//! for their result.
 //!
 //! Connections are opened and closed by the network tasks; sessions are attached and ended by the
 //! apply thread, so that a node admits nothing for a session before it has applied its own attach
@@ -18,8 +19,8 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_common::{
+    counters::{Bound, Meters, Proto},
     error::RequestError,
-    meters::{Bound, Meters, Proto},
 };
 use quorate_model::{Code, Identity, NodeId, SessionId};
 use quorate_tree::{Body, Origin, OriginReply};
@@ -40,7 +41,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(4);
 
 /// Pause between two rounds of proposing again: the cause of the first has mostly ended by then,
 /// and one round handles many reported gaps.
-const BREATHE: Duration = Duration::from_millis(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// The caller that waits for a command without a session.
 #[derive(Debug)]
@@ -128,11 +129,13 @@ impl Registry {
             return Err(RequestError::new(
                 Code::Overloaded,
                 format!(
-                    "too many connections on this node: limit {} (limits.connections); try another node",
+                    "too many connections on this node: limit {} (limits.connections); try another \
+                     node",
                     self.connections_max
                 ),
             ));
         }
+
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let meters = self.meters.clone();
         let connection = Connection::new(id, self.node, proto, peer, client, identities, meters);
@@ -161,7 +164,7 @@ impl Registry {
         self.pacing.applied_without_connection(&self.proposer, session, seq, fuel);
     }
 
-    /// Frees the room of calls that closed connections have lost.
+    /// Frees the places of calls that closed connections have lost.
     pub(super) fn sweep_pacing(&self) {
         self.pacing.sweep(&self.proposer);
     }
@@ -256,14 +259,18 @@ impl Registry {
         // Removes the ticket even if the caller drops this future.
         let _ticket =
             scopeguard::guard(origin.ticket, |ticket| drop(self.tickets.lock().remove(&ticket)));
+
         let body = quorate_tree::command::encode_body(&make(origin)).freeze();
         let mut routes = self.proposer.routes();
+
         loop {
             routes.borrow_and_update();
             self.proposer.send(body.clone());
             let again = (Instant::now() + REPEAT_AFTER).min(deadline);
             tokio::select! { biased;
-                result = &mut result => return result.map_err(|_| RequestError::from(Code::Closing)),
+                result = &mut result => {
+                    return result.map_err(|_| RequestError::from(Code::Closing));
+                }
                 // Without routes this node has stopped: trying again would loop without end.
                 changed = routes.changed() => if changed.is_err() {
                     return Err(RequestError::from(Code::Closing));
@@ -293,6 +300,7 @@ impl Registry {
         let mut sweep = tokio::time::interval(PROPOSE_AGAIN_AFTER / 2);
         sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut reported = Vec::new();
+
         loop {
             tokio::select! { biased;
                 changed = routes.changed() => {
@@ -303,7 +311,7 @@ impl Registry {
                 changed = lost.changed() => {
                     if changed.is_err() { return; }
                     // Consensus refused proposals, perhaps because it is overloaded: wait a moment.
-                    tokio::time::sleep(BREATHE).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
                     lost.borrow_and_update();
                     self.propose_all_again();
                 }
@@ -317,7 +325,7 @@ impl Registry {
                             connection.propose_again(&self.proposer, None);
                         }
                     }
-                    tokio::time::sleep(BREATHE).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 _ = sweep.tick() => {
                     self.sweep_pacing();

@@ -17,7 +17,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use quorate_common::{error::RequestError, meters::Meters};
+use quorate_common::{counters::Meters, error::RequestError};
 use quorate_model::{
     Code, EventKind, Stat, WatchKind, WatchMode, Zxid, path::is_under, path::parent_of,
 };
@@ -30,6 +30,7 @@ use super::{
     handle::Connection,
     missed::MissedChanges,
     outbox::{EventDetails, WatchMessage},
+    work::count_visits,
 };
 
 /// Maximum number of watches of one connection; each uses some 300 bytes here.
@@ -46,7 +47,7 @@ pub const ZOOKEEPER_WATCHES_MAX: usize = 1_000_000;
 
 /// A client's request for a watch.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct WatchSpec {
     /// The client's id of the watch, unique on its connection.
     pub id: u64,
     /// The watched path.
@@ -65,9 +66,13 @@ pub struct Order {
 }
 
 #[derive(Debug)]
+/// The name of [`WatchSpec`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `WatchSpec`")]
+pub type Order = WatchSpec;
+
 struct ActiveWatch {
     connection: Arc<Connection>,
-    order: Order,
+    spec: WatchSpec,
     subject: Subject,
     /// The last change that was sent, or skipped by the filter.
     last_sent: (Zxid, u32),
@@ -87,7 +92,7 @@ pub struct Watches {
     behind: BTreeSet<(u64, u64)>,
     missed: MissedChanges,
     /// Connections with ZooKeeper's watches, by their id: in the table, their watch has number 0.
-    whole: BTreeMap<u64, Arc<Connection>>,
+    zookeeper_connections: BTreeMap<u64, Arc<Connection>>,
     /// Zxid of the last entry whose changes were sent.
     delivered: Zxid,
     /// Connections whose view was too old to register a watch; woken when the next view is
@@ -187,6 +192,7 @@ impl Watches {
                 format!("too many watched paths on one connection: limit {ZOOKEEPER_WATCHES_MAX}"),
             ));
         }
+
         let request =
             WatchRequest { path: path.into(), mode, kind, acl_events: false, since: seen };
         self.table.add(
@@ -194,7 +200,7 @@ impl Watches {
             request,
             &connection.subject(),
         );
-        self.whole.entry(connection.id).or_insert_with(|| connection.clone());
+        self.zookeeper_connections.entry(connection.id).or_insert_with(|| connection.clone());
         Ok(())
     }
 
@@ -232,42 +238,41 @@ impl Watches {
     }
 
     /// Adds a watch: sends the changes that it missed, then all later ones.
-    pub fn add(&mut self, state: &State, connection: &Arc<Connection>, order: Order) {
+    pub fn add(&mut self, state: &State, connection: &Arc<Connection>, spec: WatchSpec) {
         if connection.outbox.is_closed() {
             // The watch may have waited for this node to catch up while its connection was closed;
             // it would never be removed.
             return;
         }
-        let key = (connection.id, order.id);
+
+        let key = (connection.id, spec.id);
         let of_connection = self.counts.get(&connection.id).copied().unwrap_or(0);
         if of_connection >= WATCHES_PER_CONNECTION_MAX || self.armed.contains_key(&key) {
-            end(connection, order.id, Code::LimitExceeded);
+            end(connection, spec.id, Code::LimitExceeded);
             return;
         }
+
         let now = state.last_zxid();
-        let last_sent = order.after.unwrap_or((now, u32::MAX));
+        let last_sent = spec.after.unwrap_or((now, u32::MAX));
         let subject = connection.subject();
-        let mut armed = ActiveWatch {
-            connection: connection.clone(),
-            order,
-            subject,
-            last_sent,
-            behind: false,
-        };
+        let mut armed =
+            ActiveWatch { connection: connection.clone(), spec, subject, last_sent, behind: false };
         if last_sent.0 > now {
             // The caller waits until the state has reached this zxid, so only a cluster that was
             // restored to an older state gets here.
-            end(connection, armed.order.id, Code::Behind);
+            end(connection, armed.spec.id, Code::Behind);
             return;
         }
-        if !connection.outbox.push_event(armed.order.id, WatchMessage::Established(now)) {
+
+        if !connection.outbox.push_event(armed.spec.id, WatchMessage::Established(now)) {
             // Even this event doesn't fit: the client requests more watches than it reads events.
             connection
                 .outbox
                 .close(Code::Overloaded, "the client does not read the events of its watches");
             return;
         }
-        if armed.order.after.is_some() {
+
+        if armed.spec.after.is_some() {
             let covered =
                 state.history().from_cursor(armed.last_sent.0, armed.last_sent.1).is_some();
             let counter = if covered { &self.meters.resumed } else { &self.meters.resyncs };
@@ -300,11 +305,12 @@ impl Watches {
     /// Removes all watches of a connection.
     pub fn remove_connection(&mut self, connection: u64) {
         self.table.remove_connection(connection);
-        self.whole.remove(&connection);
+        self.zookeeper_connections.remove(&connection);
         self.counts.remove(&connection);
 
         let keys = (connection, 0)..=(connection, u64::MAX);
         for (key, _) in self.armed.extract_if(keys, |_, _| true) {
+            count_visits(1);
             self.behind.remove(&key);
         }
     }
@@ -325,11 +331,15 @@ impl Watches {
         {
             self.hits.clear();
         }
+
         self.meters.events.fetch_add(self.hits.len() as u64, Ordering::Relaxed);
         let mut hits = std::mem::take(&mut self.hits);
         for (watcher, kind) in hits.drain(..) {
+            count_visits(1);
             if watcher.watch == 0 {
-                let Some(connection) = self.whole.get(&watcher.connection) else { continue };
+                let Some(connection) = self.zookeeper_connections.get(&watcher.connection) else {
+                    continue;
+                };
                 let message = WatchMessage::Changed { change: change.clone(), kind, details: None };
                 if !connection.outbox.push_event_within(ZOOKEEPER_EVENTS_MAX_BYTES, 0, message) {
                     connection.outbox.close(
@@ -342,13 +352,14 @@ impl Watches {
                 }
                 continue;
             }
+
             let key = (watcher.connection, watcher.watch);
             let Some(armed) = self.armed.get_mut(&key) else { continue };
-            let one_shot = armed.order.mode == WatchMode::OneShot;
+            let one_shot = armed.spec.mode == WatchMode::OneShot;
             if !armed.behind {
                 let details = event_details(state, armed, change, kind);
                 let message = WatchMessage::Changed { change: change.clone(), kind, details };
-                if armed.connection.outbox.push_event(armed.order.id, message) {
+                if armed.connection.outbox.push_event(armed.spec.id, message) {
                     armed.last_sent = (change.zxid, change.index);
                 } else {
                     armed.behind = true;
@@ -358,18 +369,21 @@ impl Watches {
                     dirty.push(armed.connection.clone());
                 }
             }
+
             // A one-shot that fell behind stays here until it has been sent its change; the table
             // has already removed it.
             if one_shot && !armed.behind {
                 self.remove(watcher.connection, watcher.watch);
             }
         }
+
         self.hits = hits;
     }
 
     /// Sends the watches of a drained connection the changes that they missed.
     pub fn drained(&mut self, state: &State, connection: u64) {
         while let Some(&key) = self.behind.range((connection, 0)..=(connection, u64::MAX)).next() {
+            count_visits(1);
             let armed =
                 self.armed.get_mut(&key).expect("a watch that is removed is no longer behind");
             if !catch_up(state, &mut self.missed, armed) {
@@ -391,7 +405,7 @@ impl Watches {
     /// clients connect and register again (rules.md 17).
     pub fn installed(&mut self, state: &State, dirty: &mut Vec<Arc<Connection>>) {
         self.delivered = state.last_zxid();
-        for connection in self.whole.values() {
+        for connection in self.zookeeper_connections.values() {
             connection.outbox.close(
                 Code::Closing,
                 "this node was brought up to date by a snapshot; connect again",
@@ -400,12 +414,14 @@ impl Watches {
 
         self.missed = MissedChanges::default();
         self.behind.clear();
-        let mut over = Vec::new();
+
+        let mut ended = Vec::new();
         for (key, armed) in &mut self.armed {
+            count_visits(1);
             if catch_up(state, &mut self.missed, armed) {
                 add_to_table(&mut self.table, armed, self.delivered);
             } else {
-                over.push(*key);
+                ended.push(*key);
             }
             if armed.behind {
                 self.behind.insert(*key);
@@ -414,7 +430,8 @@ impl Watches {
                 dirty.push(armed.connection.clone());
             }
         }
-        for (connection, watch) in over {
+
+        for (connection, watch) in ended {
             self.remove(connection, watch);
         }
     }
@@ -427,10 +444,11 @@ impl Watches {
 
         let now = state.last_zxid();
         for armed in self.armed.values_mut() {
-            if armed.behind || armed.last_sent.0 >= now || armed.order.mode == WatchMode::OneShot {
+            count_visits(1);
+            if armed.behind || armed.last_sent.0 >= now || armed.spec.mode == WatchMode::OneShot {
                 continue;
             }
-            if armed.connection.outbox.push_event(armed.order.id, WatchMessage::Progress(now)) {
+            if armed.connection.outbox.push_event(armed.spec.id, WatchMessage::Progress(now)) {
                 armed.last_sent = (now, u32::MAX);
                 if armed.connection.mark_dirty() {
                     dirty.push(armed.connection.clone());
@@ -453,7 +471,7 @@ fn event_details(
     kind: EventKind,
 ) -> Option<Arc<EventDetails>> {
     let with_value =
-        armed.order.with_values && !matches!(kind, EventKind::Deleted | EventKind::Emitted);
+        armed.spec.with_values && !matches!(kind, EventKind::Deleted | EventKind::Emitted);
     if !with_value && kind != EventKind::ChildrenChanged {
         return None;
     }
@@ -469,7 +487,7 @@ fn event_details(
 /// Adds a watch to the table, if it isn't there. The table has already removed a one-shot watch
 /// that was sent `Resync` instead of its change; now it waits for the next change.
 fn add_to_table(table: &mut WatchTable, armed: &ActiveWatch, since: Zxid) {
-    let Order { id, path, mode, kind, acl_events, .. } = &armed.order;
+    let WatchSpec { id, path, mode, kind, acl_events, .. } = &armed.spec;
     let request = WatchRequest {
         path: path.clone(),
         mode: *mode,
@@ -485,28 +503,31 @@ fn add_to_table(table: &mut WatchTable, armed: &ActiveWatch, since: Zxid) {
 fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) -> bool {
     let now = state.last_zxid();
     armed.behind = true;
-    let Some(missed) = missed.after(state, armed.last_sent, &armed.order.path) else {
-        if armed.connection.outbox.push_event(armed.order.id, WatchMessage::Resync(now)) {
+    let Some(missed) = missed.after(state, armed.last_sent, &armed.spec.path) else {
+        if armed.connection.outbox.push_event(armed.spec.id, WatchMessage::Resync(now)) {
             armed.last_sent = (now, u32::MAX);
             armed.behind = false;
         }
         return true;
     };
+
     for change in missed {
-        let Some(kind) = sees(&armed.order, change) else { continue };
+        count_visits(1);
+        let Some(kind) = event_kind_for(&armed.spec, change) else { continue };
         if !may_receive_event(change, kind, state.access(), &armed.subject.identities) {
             continue;
         }
         let details = event_details(state, armed, change, kind);
         let message = WatchMessage::Changed { change: change.clone(), kind, details };
-        if !armed.connection.outbox.push_event(armed.order.id, message) {
+        if !armed.connection.outbox.push_event(armed.spec.id, message) {
             return true;
         }
         armed.last_sent = (change.zxid, change.index);
-        if armed.order.mode == WatchMode::OneShot {
+        if armed.spec.mode == WatchMode::OneShot {
             return false;
         }
     }
+
     armed.last_sent = armed.last_sent.max((now, u32::MAX));
     armed.behind = false;
     true
@@ -514,18 +535,19 @@ fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) 
 
 /// Returns the kind of event that a change is for a watch, if any: the same rule as in the table,
 /// for a single watch.
-fn sees(order: &Order, change: &Change) -> Option<EventKind> {
-    let same = *change.path == *order.path;
+fn event_kind_for(spec: &WatchSpec, change: &Change) -> Option<EventKind> {
+    let same = *change.path == *spec.path;
     let moves = matches!(change.kind, EventKind::Created | EventKind::Deleted);
-    let child = moves && parent_of(&change.path) == Some(&order.path);
-    let own = change.kind != EventKind::AclChanged || order.acl_events;
-    match order.mode {
+    let child = moves && parent_of(&change.path) == Some(&spec.path);
+    let own = change.kind != EventKind::AclChanged || spec.acl_events;
+
+    match spec.mode {
         WatchMode::PersistentRecursive => {
-            (own && is_under(&change.path, &order.path)).then_some(change.kind)
+            (own && is_under(&change.path, &spec.path)).then_some(change.kind)
         }
         WatchMode::Persistent if same => own.then_some(change.kind),
         WatchMode::Persistent => child.then_some(EventKind::ChildrenChanged),
-        WatchMode::OneShot => match order.kind {
+        WatchMode::OneShot => match spec.kind {
             WatchKind::Data => {
                 let is_data_event =
                     !matches!(change.kind, EventKind::AclChanged | EventKind::Emitted);
@@ -558,8 +580,11 @@ mod tests {
     };
 
     use super::*;
-    use crate::session::outbox::{EVENTS_MAX_BYTES, Out};
-    use quorate_common::meters::Proto;
+    use crate::session::{
+        outbox::{EVENTS_MAX_BYTES, Out},
+        work::visits,
+    };
+    use quorate_common::counters::Proto;
 
     /// A state whose changes are sent to one connection.
     struct Bench {
@@ -626,7 +651,7 @@ mod tests {
         }
 
         fn resume(&mut self, id: u64, path: &str, mode: WatchMode, after: Option<(Zxid, u32)>) {
-            let order = Order {
+            let spec = WatchSpec {
                 id,
                 path: path.into(),
                 mode,
@@ -635,7 +660,7 @@ mod tests {
                 acl_events: false,
                 with_values: false,
             };
-            self.watches.add(&self.state, &self.connection, order);
+            self.watches.add(&self.state, &self.connection, spec);
         }
 
         /// Sends what is queued, and lets the watches catch up. Returns what each watch was sent.
@@ -658,7 +683,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_16_a_watch_that_the_history_has_left_inside_an_entry_is_told_so() {
+    fn rule_16_a_watch_that_the_history_has_left_inside_an_entry_gets_resync() {
         let mut bench = Bench::new();
         let count = HISTORY_MAX_CHANGES + HISTORY_MAX_CHANGES / 4;
         (0..count).for_each(|n| bench.make(&format!("/{n}"), CreateMode::Ephemeral));
@@ -671,7 +696,7 @@ mod tests {
         let messages = bench.drain();
         assert!(
             (1_000..count / 5).contains(&messages.len()),
-            "{} find room, and are no longer in the history",
+            "{} fit, and are no longer in the history",
             messages.len()
         );
         assert!(
@@ -680,12 +705,15 @@ mod tests {
         );
     }
 
-    /// Work in proportion to the other watches or to the history would take many minutes here.
+    /// Work in proportion to the other watches or to the history would visit billions of entries.
     #[test]
     fn adding_resuming_and_removing_watches_does_not_grow_with_their_number() {
-        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
-        let in_time =
-            || assert!(std::time::Instant::now() < deadline, "the work grows with the state");
+        // The history is read a few times before it is indexed; then each watch costs a few visits.
+        let before = visits();
+        let budget = 6 * HISTORY_MAX_CHANGES + 4 * WATCHES_PER_CONNECTION_MAX;
+        let within_budget =
+            || assert!(visits() - before <= budget, "the work grows with the state");
+
         let mut bench = Bench::new();
         let start = (bench.state.last_zxid(), u32::MAX);
         (1..=30_000).for_each(|id| bench.make(&format!("/{id}"), CreateMode::Persistent));
@@ -701,9 +729,10 @@ mod tests {
             changed.extend(events.map(|(id, _)| id));
             // Another client disconnects.
             bench.watches.remove_connection(0);
-            in_time();
+            within_budget();
         }
         assert!(changed.into_iter().eq(1..=30_000));
+        assert!(visits() - before >= 30_000, "each change that was sent is counted");
 
         bench.watch(limit + 1, "/more", WatchMode::Persistent);
         assert!(matches!(bench.drain()[..], [(_, WatchMessage::Ended(Code::LimitExceeded))]));
@@ -718,6 +747,7 @@ mod tests {
             (bench.watches.count(), bench.watches.armed.len(), bench.watches.counts.len()),
             (0, 0, 0)
         );
+        within_budget();
     }
 
     #[test]
@@ -765,10 +795,10 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_the_greatest_size_is_told() {
+    fn a_value_of_the_greatest_size_is_delivered() {
         let mut bench = Bench::new();
         bench.make("/a", CreateMode::Persistent);
-        let order = Order {
+        let spec = WatchSpec {
             id: 1,
             path: "/a".into(),
             mode: WatchMode::Persistent,
@@ -778,7 +808,7 @@ mod tests {
             with_values: true,
         };
 
-        bench.watches.add(&bench.state, &bench.connection, order);
+        bench.watches.add(&bench.state, &bench.connection, spec);
         bench.drain();
         let data = Some(Bytes::from(vec![b'x'; DATA_MAX_BYTES]));
         for _ in 0..2 {
@@ -826,7 +856,7 @@ mod tests {
         ));
 
         bench.write(set(b"3"));
-        assert!(bench.drain().is_empty(), "it was told once");
+        assert!(bench.drain().is_empty(), "it fired once");
         assert_eq!(bench.watches.count(), 0);
     }
 }

@@ -73,6 +73,7 @@ impl<'a> Batch<'a> {
             return Ok(());
         };
         write.check_limits().map_err(|what| RequestError::new(Code::TooLarge, what))?;
+
         if self.commands.len() >= FULL_BYTES
             || self.writes.last().is_some_and(|last| last.next_seq() != Some(seq))
         {
@@ -82,6 +83,7 @@ impl<'a> Batch<'a> {
             self.commands.reserve(TYPICAL_BYTES);
             self.connection.logged()
         });
+
         let start = self.commands.len();
         command::put_write(
             attached.session,
@@ -122,20 +124,21 @@ impl<'a> Batch<'a> {
         {
             return;
         }
+
         for write in &self.writes {
             let command;
             (command, commands) = commands.split_at(write.bytes);
-            if let Err(trouble) =
+            if let Err(error) =
                 connection.admit(self.proposer, *write, Bytes::copy_from_slice(command), self.since)
             {
-                self.refuse(write, trouble);
+                self.refuse(write, error);
             }
         }
     }
 
-    fn refuse(&self, write: &Encoded, trouble: RequestError) {
-        self.connection.turned_away(write.xid, write.op, &trouble);
-        refuse(self.connection, write.xid, trouble);
+    fn refuse(&self, write: &Encoded, error: RequestError) {
+        self.connection.count_refused(write.xid, write.op, &error);
+        refuse(self.connection, write.xid, error);
     }
 }
 
@@ -153,7 +156,7 @@ mod tests {
 
     use super::*;
     use crate::session::outbox::Out;
-    use quorate_common::meters::Proto;
+    use quorate_common::counters::Proto;
 
     /// The number of the last write that was applied before the session was attached.
     const APPLIED: u64 = 2;
@@ -205,8 +208,8 @@ mod tests {
 
         fn submit_singly(&mut self, writes: &[(u64, Write)]) -> Admitted {
             for (xid, (seq, write)) in (0..).zip(writes) {
-                if let Err(trouble) = self.connection.submit(&self.proposer, xid, *seq, 1, write) {
-                    refuse(&self.connection, xid, trouble);
+                if let Err(error) = self.connection.submit(&self.proposer, xid, *seq, 1, write) {
+                    refuse(&self.connection, xid, error);
                 }
             }
             self.admitted()
@@ -300,6 +303,7 @@ mod tests {
             set(4, 3),
             (5, Write::CloseSession),
         ];
+
         for (refusal, first_refused) in [
             (Some(Code::DiskLow), (1, Code::DiskLow)),
             (Some(Code::DigestSplit), (0, Code::DigestSplit)),

@@ -14,6 +14,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
     for record in &run.records {
         clients.entry(record.client).or_default().push(record);
     }
+
     let mut found = Vec::new();
     for (client, records) in clients {
         // Records are in the order of the calls; answers of parallel operations may come in
@@ -26,7 +27,8 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
             match record.operation {
                 Operation::Write(_) if zxid <= own => {
                     found.push(format!(
-                        "client {client} wrote at {own}, and then, in the order of its calls, at {zxid}"
+                        "client {client} wrote at {own}, and then, in the order of its calls, at \
+                         {zxid}"
                     ));
                 }
                 Operation::Read(..) if zxid < own => {
@@ -34,6 +36,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
                 }
                 _ => {}
             }
+
             let same = |end: &&(u64, Zxid, _)| end.0 < record.start && end.2 == record.session;
             if let Some(seen) = ends.iter().filter(same).map(|end| end.1).max()
                 && zxid < seen
@@ -41,6 +44,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
                 found
                     .push(format!("client {client} had seen {seen} and was then served at {zxid}"));
             }
+
             if let Outcome::Wrote(..) = record.outcome {
                 wrote.insert(record.session, zxid.max(own));
             }

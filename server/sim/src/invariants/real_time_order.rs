@@ -17,6 +17,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
     }
     ends.sort_unstable();
     starts.sort_unstable();
+
     let mut ended = 0;
     let mut greatest = Zxid(0);
     let mut found = Vec::new();
@@ -26,7 +27,10 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
             ended += 1;
         }
         if zxid <= greatest {
-            found.push(format!("client {client} began a write after one of zxid {greatest} had ended, and got {zxid}"));
+            found.push(format!(
+                "client {client} began a write after one of zxid {greatest} had ended, and got \
+                 {zxid}"
+            ));
         }
     }
     found

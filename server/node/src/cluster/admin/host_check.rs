@@ -1,4 +1,5 @@
-//! [`test`]: measures the disk of this host and its connections to the other nodes, for `quorate check --before-init`.
+//! [`test`]: measures the disk of this host and its connections to the other nodes, for
+//! `quorate check --before-init`.
 //!
 //! It only contacts the addresses that this node was started with. Not here: the verdict
 //! (`server/cli/src/before_init.rs`).
@@ -41,9 +42,11 @@ pub(crate) async fn test(context: &Arc<NodeContext>) -> Result<v1::TestHostReply
         Ok(measured) => (measured, String::new()),
         Err(error) => (Default::default(), format!("{}: {error}", options.data.display())),
     };
+
     let own = context.address().peer;
     let others = options.join.iter().filter(|address| **address != own);
     let peers = join_all(others.map(|address| test_peer(context, address))).await;
+
     Ok(v1::TestHostReply {
         peer_address: own,
         cluster: context
@@ -65,12 +68,14 @@ fn measure_syncs(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<u32>> {
     // The log's files have their full length from the beginning, too.
     file.set_len((SYNCS * WRITE_BYTES) as u64)?;
     file.sync_data()?;
+
     let sync = |at: usize| {
         file.write_all_at(&[1; WRITE_BYTES], (at * WRITE_BYTES) as u64)?;
         let start = Instant::now();
         file.sync_data()?;
         Ok(microseconds(start.elapsed()))
     };
+
     let measured = (0..SYNCS).map(sync).collect::<io::Result<Vec<u32>>>();
     disk.remove(&path)?;
     let mut measured = measured?;
@@ -88,7 +93,7 @@ async fn test_peer(context: &Arc<NodeContext>, address: &str) -> v1::PeerTest {
     };
     let (round_trip_us, error) = match reached.await {
         Ok(time) => (time, String::new()),
-        Err(trouble) => (0, trouble.detail),
+        Err(error) => (0, error.detail),
     };
     v1::PeerTest { address: address.into(), round_trip_us, error }
 }

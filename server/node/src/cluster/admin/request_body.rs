@@ -1,4 +1,5 @@
-//! [`RequestBody`]: the body of a gRPC request, with a time limit and a common memory limit for its messages.
+//! [`RequestBody`]: the body of a gRPC request, with a time limit and a common memory limit for its
+//! messages.
 //!
 //! tonic keeps what has arrived of a message until it is complete. So a message must be complete 15
 //! s after its first byte, and large ones count as the node's partial frames, as on the native port
@@ -48,6 +49,7 @@ impl Position {
                 (self.arrived, self.missing) = (self.arrived + count, self.missing - count);
                 count
             };
+
             if self.missing == 0 {
                 self.arrived = 0;
             }
@@ -102,6 +104,7 @@ impl hyper::body::Body for RequestBody {
                 return Poll::Ready(Some(Err(Status::resource_exhausted(given_up.to_string()))));
             }
         }
+
         let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) else {
             let Some(begun) = this.begun else { return Poll::Pending };
             let deadline =
@@ -111,6 +114,7 @@ impl hyper::body::Body for RequestBody {
                 "a message did not arrive within 15 s",
             ))));
         };
+
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
         {

@@ -26,18 +26,28 @@ pub(crate) fn watch(context: &NodeContext, active: &Active) -> Option<String> {
     if limit == 0 {
         return None;
     }
+
     let (znodes, data_bytes) = active.handle.state_size();
     let used = data_bytes + ZNODE_BYTES * znodes;
     let proposer = active.registry.proposer();
     let was_full = proposer.is_full();
     let full = is_full(was_full, used, limit);
     let size = format!("znodes take {used} bytes of memory, limit {limit} (limits.data_bytes)");
+
     if full != was_full {
-        tracing::warn!(target: LOG_TARGET, node = %active.identity.node, full, used, limit, "memory for znodes");
+        tracing::warn!(
+            target: LOG_TARGET,
+            node = %active.identity.node,
+            full,
+            used,
+            limit,
+            "memory for znodes"
+        );
         proposer.set_full(full.then(|| {
             format!("{size}: only deletes are accepted; delete znodes or raise the limit")
         }));
     }
+
     if full {
         return Some(format!(
             "{size}: only deletes are accepted; delete znodes, or raise the limit on every node"
@@ -52,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_of_memory_holds_until_there_is_some_room_again() {
+    fn the_limit_of_memory_holds_until_some_is_free_again() {
         assert!(!is_full(false, 99, 100) && is_full(false, 100, 100));
         assert!(is_full(true, 95, 100) && !is_full(true, 94, 100));
         assert!(!is_full(false, u64::MAX, 0), "0 is no limit");

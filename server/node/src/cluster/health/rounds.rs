@@ -57,6 +57,7 @@ const ABILITIES_DEADLINE: Duration = Duration::from_secs(1);
 pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     // If a split was stored before a restart, writes stay refused from the first round on.
     let mut split = context.upgrade().and_then(|context| context.split().ok()).flatten();
     let mut rounds_ahead = 0_u32;
@@ -66,16 +67,19 @@ pub async fn run(context: Weak<NodeContext>) {
         let Some(context) = context.upgrade() else { return };
         // The node stores its services right after it has started this task.
         let Some(active) = context.active() else { continue };
+
         disk::watch(&context, &active).await;
         let applied = active.handle.zxid().0;
         let statuses = ask_members(&active).await;
+        report_missing_voters(&active, &statuses);
         let mut alarms = Vec::new();
+
         let leaders = leaders_zxid(&active, &statuses);
         let conflict = active.handle.is_in_conflict();
         let behind = leaders.filter(|leaders| *leaders < applied);
         rounds_ahead = if behind.is_some() { rounds_ahead + 1 } else { 0 };
         if let Some(leaders) = behind.filter(|_| conflict || rounds_ahead >= AHEAD_ROUNDS) {
-            alarms.push(ahead_sentence(active.identity.node, applied, leaders));
+            alarms.push(ahead_warning(active.identity.node, applied, leaders));
         }
         if conflict && leaders.is_some() && behind.is_none() {
             return leave(
@@ -86,12 +90,14 @@ pub async fn run(context: Weak<NodeContext>) {
             )
             .await;
         }
+
         let verdict = compare(&active, &statuses);
         if let Verdict::Outvoted { zxid, right } = &verdict {
             hand_over(&active, right).await;
             let why = format!("its state differs from that of a majority at zxid {zxid}");
             return leave(&context, &active, *zxid, why).await;
         }
+
         let node = active.identity.node;
         match verdict {
             Verdict::Split { zxid } if split.is_none() => {
@@ -116,20 +122,23 @@ pub async fn run(context: Weak<NodeContext>) {
             }
             _ => {}
         }
+
         let own_refusal = match split {
             Some(zxid) => {
                 alarms.push(format!(
-                    "digest-split: the nodes' states differ at zxid {zxid} and no majority agrees; writes are stopped, each \
-                     node dumped its state: compare the dumps, then restore the right one"
+                    "digest-split: the nodes' states differ at zxid {zxid} and no majority agrees; \
+                     writes are stopped, each node dumped its state: compare the dumps, then \
+                     restore the right one"
                 ));
                 Some(Code::DigestSplit)
             }
             None => disk_refusal(&active, &statuses, &mut alarms),
         };
         alarms.extend(memory::watch(&context, &active));
-        alarms.extend(context.meters().audit.trouble());
+        alarms.extend(context.meters().audit.write_error());
         refuse_writes(&active, &statuses, own_refusal);
         *active.alarms.lock() = alarms;
+
         lead(&context, &active, &statuses).await;
         instance_log.update(&active).await;
     }
@@ -145,10 +154,11 @@ fn leaders_zxid(active: &Active, statuses: &MemberStatuses) -> Option<u64> {
     status.as_ref().map(|status| status.applied)
 }
 
-fn ahead_sentence(node: NodeId, applied: u64, leaders: u64) -> String {
+fn ahead_warning(node: NodeId, applied: u64, leaders: u64) -> String {
     format!(
-        "node {node} has changes up to zxid {applied}, and the leader only up to {leaders}: other nodes run on old copies of \
-         their data; node {node} rejoins by itself once the leader has passed that zxid, and keeps its state in a dump"
+        "node {node} has changes up to zxid {applied}, and the leader only up to {leaders}: other \
+         nodes run on old copies of their data; node {node} rejoins by itself once the leader has \
+         passed that zxid, and keeps its state in a dump"
     )
 }
 
@@ -156,7 +166,11 @@ fn ahead_sentence(node: NodeId, applied: u64, leaders: u64) -> String {
 /// running.
 fn keep_split(context: &NodeContext, zxid: Option<u64>) {
     if let Err(error) = context.note_split(zxid) {
-        tracing::error!(target: LOG_TARGET, %error, "the result of the digest comparison cannot be stored");
+        tracing::error!(
+            target: LOG_TARGET,
+            %error,
+            "the result of the digest comparison cannot be stored"
+        );
     }
 }
 
@@ -173,12 +187,14 @@ async fn ask_members(active: &Active) -> MemberStatuses {
         (status_of(active, seen.id).await, begun.elapsed())
     }))
     .await;
+
     let answered = others
         .iter()
         .zip(&answers)
         .filter(|(_, (status, _))| status.is_some())
         .map(|(seen, (_, took))| (seen.id, *took));
     let answered: Vec<_> = answered.collect();
+
     let here = |id: NodeId| {
         id == own
             || others
@@ -189,6 +205,24 @@ async fn ask_members(active: &Active) -> MemberStatuses {
     let fault_margin = fault_margin(&active.handle.voter_groups(), here);
     *active.neighbours.lock() = Neighbours { answered, fault_margin };
     others.into_iter().zip(answers.into_iter().map(|(status, _)| status)).collect()
+}
+
+/// Has `NoLeader` name the voters that didn't answer, if the others are too few for a quorum. While
+/// there is a quorum, the cause of that error is an election, not a missing node.
+fn report_missing_voters(active: &Active, statuses: &MemberStatuses) {
+    let missing: Vec<String> = statuses
+        .iter()
+        .filter(|(seen, status)| seen.voter && status.is_none())
+        .map(|(seen, _)| format!("node {} ({})", seen.id, seen.member.peer))
+        .collect();
+    let has_quorum = active.neighbours.lock().fault_margin >= 0;
+
+    let text = if has_quorum || missing.is_empty() {
+        String::new()
+    } else {
+        format!("{} cannot be reached", missing.join(", "))
+    };
+    active.registry.proposer().set_missing(text);
 }
 
 fn voters(active: &Active) -> (usize, bool) {
@@ -228,7 +262,8 @@ async fn hand_over(active: &Active, right: &[NodeId]) {
 async fn leave(context: &Arc<NodeContext>, active: &Arc<Active>, zxid: u64, why: String) {
     dump(context, active, zxid).await;
     let leaving = context.clone();
-    // In a task of the shell, because `give_up` aborts the active node's tasks, including this one.
+    // In a task of the context, because `give_up` aborts the active node's tasks, including this
+    // one.
     context.spawn(async move { leaving.give_up(why).await });
 }
 
@@ -239,9 +274,16 @@ async fn dump(context: &NodeContext, active: &Active, zxid: u64) {
     let disk = context.seams().disk.clone();
     let at = path.clone();
     let written = spawn_blocking(move || raft::dump(&*disk, &at, &state)).await;
+
     match written.map_err(io::Error::other).and_then(|written| written) {
         Ok(()) => {
-            tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped")
+            tracing::error!(
+                target: LOG_TARGET,
+                %node,
+                zxid,
+                path = %path.display(),
+                "the state was dumped"
+            )
         }
         Err(error) => {
             tracing::error!(
@@ -271,10 +313,15 @@ fn disk_refusal(
             seen.voter && status.as_ref().is_some_and(|status| status.disk_low)
         })
         .count();
+
     if low + usize::from(own) <= voters / 2 {
         return None;
     }
-    alarms.push("disk space is low on a majority of voters: only deletes are accepted; free some space there".into());
+    alarms.push(
+        "disk space is low on a majority of voters: only deletes are accepted; free some space \
+         there"
+            .into(),
+    );
     active.handle.leadership().borrow().is_leader.then_some(Code::DiskLow)
 }
 
@@ -295,21 +342,25 @@ async fn lead(context: &NodeContext, active: &Active, statuses: &MemberStatuses)
     if !leadership.is_leader {
         return;
     }
+
     let Some(zxid) = read_state(&active.handle, |state| state.last_zxid().0).await else { return };
     let supported = statuses.iter().map(|(_, status)| status.as_ref().map(|status| status.levels));
     if !levels::raise(active, supported) && active.points.newest() < zxid {
         propose(&active.handle, &active.stamper, leadership.term, &Body::Tick);
     }
+
     if let Some(order) = agreed(context, active, statuses).await {
         let body = Body::Recipe { order, origin: Origin::default() };
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
+
     if let Some(required) = grants_required(context, active, statuses).await {
         let order = AccessOrder::Require(required);
         let by = [Identity::new("super", "")].into();
         let body = Body::Access { order, by, origin: Origin::default() };
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
+
     let answers = |id| statuses.iter().any(|(seen, status)| seen.id == id && status.is_some());
     crate::cluster::membership::config::keep_published(context, active, leadership.term, answers)
         .await;
@@ -329,6 +380,7 @@ async fn grants_required(
     if level < FEATURE_LEVEL_GRANTS || now == own {
         return None;
     }
+
     let answers = statuses.iter().map(|(seen, _)| async move {
         let answer = active
             .peers
@@ -348,7 +400,7 @@ pub(crate) fn abilities(options: &NodeOptions) -> Abilities {
     Abilities { epochs: EPOCHS, trusted }
 }
 
-/// Returns the order that sets the engine epoch or the trusted keys, if all members, including
+/// Returns the command that sets the engine epoch or the trusted keys, if all members, including
 /// learners, support or configure the same.
 async fn agreed(
     context: &NodeContext,
@@ -368,11 +420,13 @@ async fn agreed(
     if context.options().standard_recipes && epoch < EPOCH_FIRST {
         return None;
     }
+
     let now = epoch.max(EPOCH_FIRST);
     let own = abilities(context.options());
     if own.epochs.1 <= now && own.trusted == trusted {
         return None;
     }
+
     let answers = statuses.iter().map(|(seen, _)| async move {
         let answer = active
             .peers
@@ -381,14 +435,15 @@ async fn agreed(
             .ok()?;
         wire::decode::<Abilities>(&answer).ok()
     });
+
     let mut all: Vec<Abilities> = join_all(answers).await.into_iter().collect::<Option<_>>()?;
     all.push(own);
-    next_order(now, &trusted, &all)
+    next_command(now, &trusted, &all)
 }
 
-/// Returns the order for the next epoch, or for keys that all members configure and the state
+/// Returns the command for the next epoch, or for keys that all members configure and the state
 /// doesn't have.
-fn next_order(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<RecipeCommand> {
+fn next_command(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<RecipeCommand> {
     let ranges: Vec<(u32, u32)> = all.iter().map(|abilities| abilities.epochs).collect();
     if let Some(epoch) = next_level(epoch, &ranges) {
         return Some(RecipeCommand::SetEpoch { epoch });
@@ -417,27 +472,27 @@ mod tests {
             trusted: keys.iter().map(|key| [*key; 32]).collect(),
         };
         let epoch = |epoch| Some(RecipeCommand::SetEpoch { epoch });
-        assert_eq!(next_order(1, &[], &[member(2, &[]), member(3, &[])]), epoch(2));
+        assert_eq!(next_command(1, &[], &[member(2, &[]), member(3, &[])]), epoch(2));
         assert_eq!(
-            next_order(1, &[], &[member(2, &[]), member(1, &[]), member(3, &[])]),
+            next_command(1, &[], &[member(2, &[]), member(1, &[]), member(3, &[])]),
             None,
             "one cannot"
         );
         assert_eq!(
-            next_order(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]),
+            next_command(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]),
             None
         );
 
         let keys = Some(RecipeCommand::Trust { keys: vec![[7; 32]] });
-        assert_eq!(next_order(1, &[], &[member(1, &[7]), member(1, &[7])]), keys);
-        assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[7]), member(1, &[7])]), None);
+        assert_eq!(next_command(1, &[], &[member(1, &[7]), member(1, &[7])]), keys);
+        assert_eq!(next_command(1, &[[7; 32]], &[member(1, &[7]), member(1, &[7])]), None);
         assert_eq!(
-            next_order(1, &[[7; 32]], &[member(1, &[7, 8]), member(1, &[7])]),
+            next_command(1, &[[7; 32]], &[member(1, &[7, 8]), member(1, &[7])]),
             None,
             "they differ"
         );
         assert_eq!(
-            next_order(1, &[[7; 32]], &[member(1, &[])]),
+            next_command(1, &[[7; 32]], &[member(1, &[])]),
             Some(RecipeCommand::Trust { keys: Vec::new() })
         );
     }

@@ -42,19 +42,9 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Errors: only while the node closes. A dormant node answers with an empty cluster.
 pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, RequestError> {
     let Some(active) = context.active() else {
-        let mut warnings = context.options().warnings.clone();
-        warnings.extend(context.tls().warnings());
-        warnings.push(
-            context
-                .waits_for()
-                .unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()),
-        );
-        return Ok(v1::StatusReply {
-            warnings,
-            version: env!("CARGO_PKG_VERSION").into(),
-            ..Default::default()
-        });
+        return Ok(dormant_status(context));
     };
+
     let handle = &active.handle;
     let state = read_state(handle, |state| {
         (
@@ -71,6 +61,7 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     let leadership = *handle.leadership().borrow();
     let progress = handle.metrics();
     let own = active.identity.node;
+
     let members = handle.membership().members.into_iter().map(|seen| async {
         let id = seen.id;
         let mut member = member(handle, seen);
@@ -94,17 +85,20 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
         }
         (member, level)
     });
+
     let would_answer = active.reader.would_answer(Instant::now() + ASK_DEADLINE);
     let plan_warnings = crate::recipes::plan_failures::warnings_of_leader(&active, ASK_DEADLINE);
     let (members, healthy, plan_warnings) =
         futures::future::join3(futures::future::join_all(members), would_answer, plan_warnings)
             .await;
+
     let levels: Vec<(NodeId, u32)> = members.iter().filter_map(|(_, level)| *level).collect();
     let members: Vec<v1::Member> = members.into_iter().map(|(member, _)| member).collect();
     let groups = handle.voter_groups();
     let margin = fault_margin(&groups, |id| {
         members.iter().any(|member| member.id == id.0 && member.reachable)
     });
+
     let mut warnings = context.options().warnings.clone();
     warnings.extend(context.tls().warnings());
     warnings.extend(plan_warnings);
@@ -114,25 +108,16 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     }
     if let Some(leader) = leadership.leader.filter(|_| !healthy) {
         warnings.push(format!(
-            "node {own} can't serve reads or writes: no quorum confirms that node {leader} is the leader, or this node \
-             can't reach it"
+            "node {own} can't serve reads or writes: no quorum confirms that node {leader} is the \
+             leader, or this node can't reach it"
         ));
     }
-    warnings.extend(
-        members.iter().filter(|member| !member.reachable).map(|member| {
-            format!("node {} at {} is not reachable", member.id, member.peer_address)
-        }),
-    );
-    warnings.extend(
-        members
-            .iter()
-            .filter(|member| member.disk_low)
-            .map(|member| format!("node {}: disk space is low", member.id)),
-    );
+    warnings.extend(member_warnings(&members));
     warnings.extend(crate::cluster::health::warnings::of_instances(&instance_problems));
     warnings.extend(crate::cluster::health::warnings::of_releases(&levels));
     warnings.extend(active.alarms.lock().iter().cloned());
     warnings.extend(context.notice());
+
     Ok(v1::StatusReply {
         cluster: active.identity.cluster.to_be_bytes().to_vec().into(),
         node: own.0,
@@ -154,6 +139,30 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
         joint: groups.len() > 1,
         fault_margin: Some(margin),
     })
+}
+
+/// Returns the status of a node that belongs to no cluster: it only says what the node waits for.
+fn dormant_status(context: &NodeContext) -> v1::StatusReply {
+    let mut warnings = context.options().warnings.clone();
+    warnings.extend(context.tls().warnings());
+    warnings.push(
+        context.waits_for().unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()),
+    );
+
+    v1::StatusReply { warnings, version: env!("CARGO_PKG_VERSION").into(), ..Default::default() }
+}
+
+/// Returns warnings about the members that can't be reached, then about those with a low disk.
+fn member_warnings(members: &[v1::Member]) -> Vec<String> {
+    let unreachable = members
+        .iter()
+        .filter(|member| !member.reachable)
+        .map(|member| format!("node {} at {} is not reachable", member.id, member.peer_address));
+    let low = members
+        .iter()
+        .filter(|member| member.disk_low)
+        .map(|member| format!("node {}: disk space is low", member.id));
+    unreachable.chain(low).collect()
 }
 
 /// Returns how many voters may still fail before writes stop; negative: they have stopped.
@@ -205,6 +214,7 @@ pub fn snapshot(
     let active = active.clone();
     let mut written = Box::pin(async move { written(&context, &active).await });
     let (sender, receiver) = tokio::sync::mpsc::channel(2);
+
     // If the client disconnects, sending the next chunk fails and the task ends.
     tokio::spawn(async move {
         let chunks = loop {
@@ -217,12 +227,11 @@ pub fn snapshot(
                 }
             }
         };
+
         let mut chunks = match chunks {
             Ok(chunks) => chunks,
-            Err(trouble) => {
-                return drop(
-                    sender.send(Err(crate::cluster::admin::service::status(trouble))).await,
-                );
+            Err(error) => {
+                return drop(sender.send(Err(crate::cluster::admin::service::status(error))).await);
             }
         };
         while let Some(chunk) = chunks.next().await {
@@ -244,12 +253,14 @@ async fn written(
     let failed = |error: String| {
         RequestError::new(Code::DataInconsistency, format!("the snapshot failed: {error}"))
     };
+
     let snapshot = active.handle.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
     let disk = context.seams().disk.clone();
     let file = disk
         .open(snapshot.path(), quorate_seam::Open::Read)
         .map_err(|error| failed(error.to_string()))?;
     let total = snapshot.length();
+
     let chunks = stream::unfold(0, move |offset| {
         let file = file.clone();
         async move {

@@ -51,18 +51,21 @@ async fn create_cluster(
         )));
     }
     if let Some(Identity { lost: Some(_), cluster, .. }) = context.identity()? {
-        return Err(refuse(lost_sentence(cluster)));
+        return Err(refuse(lost_data_message(cluster)));
     }
+
     let own = context.address();
     let mut addresses = context.options().join.clone();
     if addresses.is_empty() || single {
         if !single {
             return Err(refuse(
-                "this node was started without --join; list all nodes there, or ask for a single node",
+                "this node was started without --join; list all nodes there, or ask for a single \
+                 node",
             ));
         }
         addresses = vec![own.peer.clone()];
     }
+
     let mut infos = Vec::new();
     for address in &addresses {
         infos.push((address.clone(), info_of(context, address).await?));
@@ -73,36 +76,28 @@ async fn create_cluster(
             own.peer
         )));
     }
+
     let listed: BTreeSet<&String> = addresses.iter().collect();
     for (address, info) in &infos {
         if info.alive {
             let cluster = info.cluster.unwrap_or_default();
             return Err(refuse(format!(
-                "{address} belongs to the running cluster {cluster:032x}; start it on an empty directory"
+                "{address} belongs to the running cluster {cluster:032x}; start it on an empty \
+                 directory"
             )));
         }
         if !single && info.join.iter().collect::<BTreeSet<_>>() != listed {
             return Err(refuse(format!(
-                "{address} was started with --join {}, this node with {}; start all nodes with the same list",
+                "{address} was started with --join {}, this node with {}; start all nodes with the \
+                 same list",
                 info.join.join(","),
                 addresses.join(",")
             )));
         }
     }
-    let mut members: Vec<(NodeId, Member)> = Vec::new();
-    for (at, (address, info)) in infos.iter().enumerate() {
-        // With TLS a node's certificate has its member number; otherwise its position in the list
-        // decides.
-        let node = NodeId(number(context, address, None).await?.unwrap_or(at as u64 + 1));
-        if let Some((_, other)) = members.iter().find(|(seen, _)| *seen == node) {
-            return Err(refuse(format!(
-                "the certificates of {} and {address} are both for member {node}: make a new one for one of the two \
-                 with `quorate cert node`",
-                other.peer
-            )));
-        }
-        members.push((node, info.address.clone()));
-    }
+
+    let members = assign_ids(context, &infos).await?;
+
     // An interrupted init has left promises: its cluster id is used again, so that they remain
     // valid.
     let before = infos.iter().find_map(|(_, info)| info.cluster);
@@ -124,15 +119,41 @@ async fn create_cluster(
             .await;
         answer.map_err(|error| refuse(format!("{address} did not agree to join: {error}")))?;
     }
+
     let node = members
         .iter()
         .find(|(_, member)| *member == own)
         .map(|(node, _)| *node)
         .expect("checked above");
     let identity = Identity { cluster, node, members, founder: true, ..Identity::default() };
-    let _becoming = context.becoming().lock().await;
+    let _identity_lock = context.identity_lock().lock().await;
     context.promise(identity.clone()).await?;
     Ok(identity)
+}
+
+/// Gives each founding node its id.
+///
+/// Errors: two certificates are for the same member.
+async fn assign_ids(
+    context: &NodeContext,
+    infos: &[(String, Info)],
+) -> Result<Vec<(NodeId, Member)>, RequestError> {
+    let mut members: Vec<(NodeId, Member)> = Vec::new();
+    for (at, (address, info)) in infos.iter().enumerate() {
+        // With TLS a node's certificate has its member number; otherwise its position in the list
+        // decides.
+        let node = NodeId(number(context, address, None).await?.unwrap_or(at as u64 + 1));
+        if let Some((_, other)) = members.iter().find(|(seen, _)| *seen == node) {
+            return Err(refuse(format!(
+                "the certificates of {} and {address} are both for member {node}: make a new one \
+                 for one of the two with `quorate cert node`",
+                other.peer
+            )));
+        }
+        members.push((node, info.address.clone()));
+    }
+
+    Ok(members)
 }
 
 /// Stores this node's promise to belong to a new cluster.
@@ -150,9 +171,10 @@ async fn store_promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(
         members: promise.members,
         ..Identity::default()
     };
-    let _becoming = context.becoming().lock().await;
+
+    let _identity_lock = context.identity_lock().lock().await;
     match context.identity()? {
-        Some(Identity { lost: Some(_), cluster, .. }) => Err(refuse(lost_sentence(cluster))),
+        Some(Identity { lost: Some(_), cluster, .. }) => Err(refuse(lost_data_message(cluster))),
         Some(before) if before.cluster != identity.cluster => Err(refuse(format!(
             "this node has agreed to join cluster {:032x}, not {:032x}",
             before.cluster, identity.cluster
@@ -188,10 +210,10 @@ pub(crate) async fn info_of(
     wire::decode(&answer)
 }
 
-fn lost_sentence(cluster: u128) -> String {
+fn lost_data_message(cluster: u128) -> String {
     format!(
-        "this node has lost its data of cluster {cluster:032x} and waits until that cluster adds it again; to give \
-         this up, start it on an empty directory"
+        "this node has lost its data of cluster {cluster:032x} and waits until that cluster adds \
+         it again; to give this up, start it on an empty directory"
     )
 }
 

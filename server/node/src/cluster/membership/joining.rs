@@ -53,13 +53,14 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(3);
 const INFO_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Maximum time for adding a node, until it is asked to join.
-pub(crate) const TAKE_IN_DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const ADD_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Returns the notice of a node that waits because it must not use its identity again.
 pub fn waiting(identity: &Identity) -> String {
     format!(
-        "node {} must not use its id again: {}; it waits until a majority of cluster {:032x} adds it under a new id; \
-         if the majority is lost for good, run `quorate recover --force-new-cluster` on a surviving node",
+        "node {} must not use its id again: {}; it waits until a majority of cluster {:032x} adds \
+         it under a new id; if the majority is lost for good, run `quorate recover \
+         --force-new-cluster` on a surviving node",
         identity.node,
         identity.lost.as_deref().unwrap_or("its data are lost"),
         identity.cluster
@@ -70,6 +71,7 @@ pub fn waiting(identity: &Identity) -> String {
 pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     // Whether this node has become the member that it was to be, and since when the other members
     // do not know it.
     let mut belonged = false;
@@ -83,6 +85,7 @@ pub async fn run(context: Weak<NodeContext>) {
             ask_to_join(&context).await;
             continue;
         };
+
         rounds += 1;
         belonged = belonged || has_become_member(&active);
         // Checked before anything that waits for a leader: a leader that does not know this node
@@ -94,6 +97,7 @@ pub async fn run(context: Weak<NodeContext>) {
             settle(&context, &active).await;
             continue;
         }
+
         let since = *unknown.get_or_insert_with(Instant::now);
         let node = active.identity.node;
         let cluster = active.identity.cluster;
@@ -152,10 +156,12 @@ async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool
     let own = active.identity.node;
     let here = belongs(active);
     let known = active.handle.membership();
+
     let promised = active.identity.members.iter().map(|(id, member)| (member.peer.clone(), *id));
     let mut targets: BTreeMap<String, NodeId> = promised.collect();
     targets.extend(known.members.iter().map(|seen| (seen.member.peer.clone(), seen.id)));
     targets.retain(|peer, id| *peer != context.address().peer && *id != own);
+
     let ask_member = |(peer, id): (String, NodeId)| async move {
         let call =
             context.peers().call_at(&peer, Some(id), wire::MEMBERS, Bytes::new(), INFO_DEADLINE);
@@ -165,6 +171,7 @@ async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool
     };
     let answers: Vec<(NodeId, Members)> =
         join_all(targets.into_iter().map(ask_member)).await.into_iter().flatten().collect();
+
     majority_removed(
         own,
         if belonged && here {
@@ -183,7 +190,7 @@ fn majority_removed(node: NodeId, least: u64, answers: &[(NodeId, Members)]) -> 
     let Some(latest) = later.max_by_key(|members| members.index) else { return false };
     let agree = answers
         .iter()
-        .filter(|(who, members)| latest.voters.contains(who) && !members.all.contains(&node))
+        .filter(|(voter, members)| latest.voters.contains(voter) && !members.all.contains(&node))
         .count();
     !latest.all.contains(&node) && agree > latest.voters.len() / 2
 }
@@ -195,16 +202,18 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         // It has promised to belong to a cluster, and is about to become active.
         return;
     }
+
     let own = context.address();
     // The member that is expected at each address; at the addresses of `--join`, any node may
     // answer.
     let mut targets: BTreeMap<&String, Option<NodeId>> =
         context.options().join.iter().map(|peer| (peer, None)).collect();
-    let once_known = identity.iter().flat_map(|identity| &identity.members);
-    targets.extend(once_known.map(|(id, member)| (&member.peer, Some(*id))));
+    let former_members = identity.iter().flat_map(|identity| &identity.members);
+    targets.extend(former_members.map(|(id, member)| (&member.peer, Some(*id))));
     targets.remove(&own.peer);
     let cluster = identity.as_ref().map(|identity| identity.cluster);
     let token = context.options().join_token.clone();
+
     let infos = join_all(targets.iter().map(|(address, id)| info(context, address, *id))).await;
     let member = |info: &Info| info.members.iter().any(|(_, member)| member.peer == own.peer);
     let alive: Vec<(&String, Option<NodeId>)> = targets
@@ -217,13 +226,17 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         .filter(|(_, info)| token.is_some() || cluster.is_some() || member(info))
         .map(|(target, _)| target)
         .collect();
+
     let why = match &identity {
         Some(identity) => waiting(identity),
-        None => "this node is empty, but a member of a running cluster is expected at its address: it waits until a \
-                 majority adds it under a new id; if the majority is lost for good, run `quorate recover \
-                 --force-new-cluster` on a surviving node"
-            .to_owned(),
+        None => {
+            "this node is empty, but a member of a running cluster is expected at its address: \
+            it waits until a majority adds it under a new id; if the majority is lost for good, \
+            run `quorate recover --force-new-cluster` on a surviving node"
+                .to_owned()
+        }
     };
+
     let mut last_answer = None;
     for (address, id) in alive {
         let request = LeaderRequest::JoinRequest(JoinRequest {
@@ -234,7 +247,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         });
         let answer = context
             .peers()
-            .call_at(address, id, wire::ADMIN, wire::encode(&request), TAKE_IN_DEADLINE)
+            .call_at(address, id, wire::ADMIN, wire::encode(&request), ADD_DEADLINE)
             .await;
         if context.active().is_some() {
             return;
@@ -242,10 +255,11 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         match answer.map(|bytes| wire::decode::<Result<String, Refused>>(&bytes)) {
             Ok(Ok(Ok(_))) => return,
             Ok(Ok(Err(refused))) => last_answer = Some(refused.detail),
-            Ok(Err(trouble)) => last_answer = Some(trouble.detail),
+            Ok(Err(error)) => last_answer = Some(error.detail),
             Err(error) => last_answer = Some(error.to_string()),
         }
     }
+
     if let Some(last_answer) = last_answer {
         context.set_notice(Some(format!("{why} (last answer: {last_answer})")));
     }
@@ -278,13 +292,18 @@ async fn settle(context: &Arc<NodeContext>, active: &Active) {
         was: identity.replaces,
         token: None,
     };
+
     // A failure is normal here: the leader knows why the node can't vote yet, and this node asks
     // again.
-    if let Err(trouble) =
-        members::send_to_leader(context, LeaderRequest::JoinRequest(request), TAKE_IN_DEADLINE)
-            .await
+    if let Err(error) =
+        members::send_to_leader(context, LeaderRequest::JoinRequest(request), ADD_DEADLINE).await
     {
-        tracing::info!(target: LOG_TARGET, node = %identity.node, reason = %trouble, "this node does not vote yet");
+        tracing::info!(
+            target: LOG_TARGET,
+            node = %identity.node,
+            reason = %error,
+            "this node does not vote yet"
+        );
     }
 }
 
@@ -305,7 +324,7 @@ pub async fn join(context: &Arc<NodeContext>, join: Join) -> Result<(), RequestE
 }
 
 async fn become_member(context: &Arc<NodeContext>, join: Join) -> Result<(), RequestError> {
-    let _becoming = context.becoming().lock().await;
+    let _identity_lock = context.identity_lock().lock().await;
     let before = context.identity()?;
     if context.active().is_some() || before.as_ref().is_some_and(|before| before.lost.is_none()) {
         return Err(RequestError::new(
@@ -316,6 +335,7 @@ async fn become_member(context: &Arc<NodeContext>, join: Join) -> Result<(), Req
             ),
         ));
     }
+
     let identity = Identity {
         cluster: join.cluster,
         node: join.node,
@@ -334,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_let_go_by_a_majority_of_a_later_membership() {
+    fn a_node_is_removed_by_a_majority_of_a_later_membership() {
         let members = |index, ids: &[u64]| {
             let ids: Vec<NodeId> = ids.iter().copied().map(NodeId).collect();
             Members { index, voters: ids.clone(), all: ids }
@@ -342,6 +362,7 @@ mod tests {
         let node = NodeId(3);
         let old = members(5, &[1, 2, 3]);
         let new = members(9, &[1, 2]);
+
         assert!(majority_removed(node, 6, &[(NodeId(1), new.clone()), (NodeId(2), new.clone())]));
         assert!(
             !majority_removed(node, 6, &[(NodeId(1), new.clone()), (NodeId(2), old.clone())]),

@@ -185,8 +185,9 @@ pub(crate) async fn send_to_leader(
             }
             _ => Err(active.registry.proposer().no_leader()),
         };
+
         match outcome {
-            Err(trouble) if trouble.code == Code::NoLeader && Instant::now() < deadline => {
+            Err(error) if error.code == Code::NoLeader && Instant::now() < deadline => {
                 // Elections and hand-overs take a moment; `NoLeader` means that nothing was done.
                 let _ =
                     tokio::time::timeout(Duration::from_millis(100), leadership.changed()).await;
@@ -234,6 +235,7 @@ async fn lead(
     if request != LeaderRequest::Token {
         ask_silent_voters(active).await;
     }
+
     match request {
         LeaderRequest::Token => return create_join_token(context, active),
         LeaderRequest::Reconfig(request) => return reconfig::lead(context, active, request).await,
@@ -245,6 +247,7 @@ async fn lead(
         }
         LeaderRequest::MembershipChange(change) => execute_change(context, active, change).await?,
     }
+
     // `/zookeeper/config` should show the change when the client gets its answer.
     config::publish_later(context, active).await;
     Ok(String::new())
@@ -281,7 +284,7 @@ async fn execute_change(
                 quorum_without(active, &[node], &[])?;
                 hand_over_if_leaving(active, node).await?;
             }
-            handle.remove(node).await.map(drop).map_err(trouble)
+            handle.remove(node).await.map(drop).map_err(request_error)
         }
         MembershipChange::Replace { old, new } => {
             if !member(active, old)?.voter {
@@ -295,7 +298,7 @@ async fn execute_change(
             make_voter(active, new, Some(old), Duration::from_secs(10)).await
         }
         MembershipChange::Transfer(NodeId(0)) => match successor(active) {
-            Some(successor) => handle.transfer_leader(successor).await.map_err(trouble),
+            Some(successor) => handle.transfer_leader(successor).await.map_err(request_error),
             None => Err(refuse("there is no other voter that could lead; add one first")),
         },
         MembershipChange::Transfer(node) => {
@@ -309,7 +312,7 @@ async fn execute_change(
                     "node {node} does not answer, so it cannot lead: choose another"
                 )));
             }
-            handle.transfer_leader(node).await.map_err(trouble)
+            handle.transfer_leader(node).await.map_err(request_error)
         }
     }
 }
@@ -328,6 +331,7 @@ async fn added_before(
         .call_at(peer, expected, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE)
         .await
         .ok()?;
+
     let info: Info = wire::decode(&answer).ok()?;
     let node =
         info.node.filter(|_| !info.dormant && info.cluster == Some(active.identity.cluster))?;
@@ -365,6 +369,7 @@ async fn handle_join(
         }
         return make_voter(active, node, request.was, Duration::from_secs(10)).await;
     }
+
     let at_its_place = |seen: &MemberStatus| seen.member.peer == request.address.peer;
     let known = active.handle.membership().members.iter().any(at_its_place);
     let hash = match &request.token {
@@ -373,12 +378,13 @@ async fn handle_join(
     };
     if !known && hash.is_none() {
         let detail = format!(
-            "no member is expected at {}, and its join token is missing, used, expired or of an earlier leader: get one with \
-             `quorate cluster token`, or run `quorate member add {}`",
+            "no member is expected at {}, and its join token is missing, used, expired or of an \
+             earlier leader: get one with `quorate cluster token`, or run `quorate member add {}`",
             request.address.peer, request.address.peer
         );
         return Err(RequestError::new(Code::AuthFailed, detail));
     }
+
     add_as_learner(context, active, &request.address.peer, true, request.was).await?;
     if let Some(hash) = hash {
         active.admission.tokens.lock().remove(&hash);
@@ -399,6 +405,7 @@ pub(crate) async fn add_as_learner(
     // The new node looks for its leader at the addresses in the membership.
     moving::correct(context, active).await?;
     let _changing = active.admission.changing.lock().await;
+
     // The recorded address is called, not one that the sender names: only the node that listens
     // there can be the one. If a member at this address has lost its data, its certificate is still
     // valid for that member, and perhaps not for the host's address.
@@ -410,6 +417,7 @@ pub(crate) async fn add_as_learner(
         &answer
             .map_err(|error| refuse(format!("{error}; start it first, on an empty directory")))?,
     )?;
+
     if !info.dormant {
         return Err(refuse(match info.cluster {
             Some(cluster) if cluster == active.identity.cluster => {
@@ -417,16 +425,19 @@ pub(crate) async fn add_as_learner(
             }
             Some(cluster) => {
                 format!(
-                    "{peer} belongs to cluster {cluster:032x}; start it on an empty directory and ask again"
+                    "{peer} belongs to cluster {cluster:032x}; start it on an empty directory and \
+                     ask again"
                 )
             }
             None => format!("{peer} is about to join a cluster; look at `quorate member ls`"),
         }));
     }
+
     let number = number(context, peer, lost).await?;
     if let Some(old) = was {
         check_replaceable(active, old, &info.address.peer, number)?;
     }
+
     let same = |seen: &MemberStatus| seen.member.peer == info.address.peer || was == Some(seen.id);
     let (before, stale): (Vec<_>, Vec<_>) =
         active.handle.membership().members.into_iter().filter(same).partition(|seen| seen.voter);
@@ -436,6 +447,7 @@ pub(crate) async fn add_as_learner(
             lost.id
         )));
     }
+
     if let Some(number) = number
         && let Some(other) = active.handle.membership().members.iter().find(|seen| {
             seen.id.0 % MEMBERS_MAX == number
@@ -444,19 +456,22 @@ pub(crate) async fn add_as_learner(
         })
     {
         return Err(refuse(format!(
-            "the certificate of {peer} is for member {number}, and so is that of node {} at {}: make another one for \
-             it with `quorate cert node`",
+            "the certificate of {peer} is for member {number}, and so is that of node {} at {}: \
+             make another one for it with `quorate cert node`",
             other.id, other.member.peer
         )));
     }
+
     // Learners at this address have lost their data, too, or have never finished joining.
     for seen in stale {
-        active.handle.remove(seen.id).await.map_err(trouble)?;
+        active.handle.remove(seen.id).await.map_err(request_error)?;
     }
+
     let replaces = before.first().map(|seen| seen.id);
     let votes = votes || replaces.is_some();
     let node = fresh_id(context, active, number);
-    active.handle.add_learner(node, info.address.clone()).await.map_err(trouble)?;
+    active.handle.add_learner(node, info.address.clone()).await.map_err(request_error)?;
+
     let members =
         active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect();
     let join = Join { cluster: active.identity.cluster, node, members, votes, replaces };
@@ -465,9 +480,10 @@ pub(crate) async fn add_as_learner(
     {
         // It may have joined nevertheless; then it asks for its vote, learns that it is not a
         // member, and gets none.
-        active.handle.remove(node).await.map_err(trouble)?;
+        active.handle.remove(node).await.map_err(request_error)?;
         return Err(refuse(format!("{error}; it was not added: try again")));
     }
+
     tracing::info!(target: LOG_TARGET, %node, %peer, ?replaces, "a node joins");
     Ok((node, votes, replaces))
 }
@@ -487,20 +503,22 @@ fn check_replaceable(
     else {
         return Ok(());
     };
+
     if seen.member.peer == peer {
         return Ok(());
     }
     if answers(active, &seen) {
         return Err(refuse(format!(
-            "node {old} at {} is running, so the node at {peer} cannot replace it; start that one on an empty \
-             directory",
+            "node {old} at {} is running, so the node at {peer} cannot replace it; start that one \
+             on an empty directory",
             seen.member.peer
         )));
     }
+
     match number {
         Some(number) if number != old.0 % MEMBERS_MAX => Err(refuse(format!(
-            "the certificate of {peer} is for member {number}, so it cannot replace node {old}; start it on an empty \
-             directory, or use `quorate member replace`"
+            "the certificate of {peer} is for member {number}, so it cannot replace node {old}; \
+             start it on an empty directory, or use `quorate member replace`"
         ))),
         _ => Ok(()),
     }
@@ -524,10 +542,12 @@ pub(crate) async fn number(
             .await
             .map_err(|error| refuse(error.to_string()))?
     };
+
     let Some(certificate) = certificate else { return Ok(None) };
     let number = certificate.members.first().copied().ok_or_else(|| {
         refuse(format!(
-            "the certificate of {address} names no member from 1 to {}: make one with `quorate cert node`",
+            "the certificate of {address} names no member from 1 to {}: make one with `quorate \
+             cert node`",
             MEMBERS_MAX - 1
         ))
     })?;
@@ -558,19 +578,22 @@ async fn make_voter(
     let _changing = active.admission.changing.lock().await;
     let now = active.handle.membership();
     let replaces = replaces.filter(|old| now.members.iter().any(|seen| seen.id == *old));
+
     if member(active, node)?.voter {
         // Another request has already done it; the old id may still have to be removed.
         return match replaces {
-            Some(old) => active.handle.remove(old).await.map(drop).map_err(trouble),
+            Some(old) => active.handle.remove(old).await.map(drop).map_err(request_error),
             None => Ok(()),
         };
     }
+
     let Some(old) = replaces else {
-        return active.handle.promote([node].into()).await.map(drop).map_err(trouble);
+        return active.handle.promote([node].into()).await.map(drop).map_err(request_error);
     };
+
     quorum_without(active, &[old], &[node])?;
     hand_over_if_leaving(active, old).await?;
-    active.handle.replace(old, node, now.index).await.map(drop).map_err(trouble)
+    active.handle.replace(old, node, now.index).await.map(drop).map_err(request_error)
 }
 
 /// Waits until a learner has caught up.
@@ -589,6 +612,7 @@ pub(crate) async fn caught_up(
         if seen.voter || (lag <= LAG_MAX_ENTRIES && answers(active, &seen)) {
             return Ok(());
         }
+
         if !active.handle.leadership().borrow().is_leader {
             return Err(Code::NoLeader.into());
         }
@@ -596,11 +620,13 @@ pub(crate) async fn caught_up(
             return Err(RequestError::new(
                 Code::OperationTimeout,
                 format!(
-                    "node {node} is a learner and lags by {lag} entries, more than {LAG_MAX_ENTRIES}; it gets its vote when \
-                     it has caught up: watch `quorate member ls`, then `quorate member promote {node}`"
+                    "node {node} is a learner and lags by {lag} entries, more than \
+                     {LAG_MAX_ENTRIES}; it gets its vote when it has caught up: watch `quorate \
+                     member ls`, then `quorate member promote {node}`"
                 ),
             ));
         }
+
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -613,7 +639,7 @@ async fn hand_over_if_leaving(active: &Active, removed: NodeId) -> Result<(), Re
     }
     let successor = successor(active)
         .ok_or_else(|| refuse("the last voter cannot be removed; add another first"))?;
-    active.handle.transfer_leader(successor).await.map_err(trouble)?;
+    active.handle.transfer_leader(successor).await.map_err(request_error)?;
     Err(Code::NoLeader.into())
 }
 
@@ -630,6 +656,7 @@ pub(crate) fn quorum_without(
         .iter()
         .filter(|seen| (seen.voter && !removed.contains(&seen.id)) || added.contains(&seen.id))
         .collect();
+
     let here = voters.iter().filter(|seen| answers(active, seen)).count();
     if here > voters.len() / 2 {
         return Ok(());
@@ -640,8 +667,8 @@ pub(crate) fn quorum_without(
             0 => "the last voter cannot be removed; add another first, with `quorate member add`"
                 .to_owned(),
             voters => format!(
-                "only {here} of the {voters} remaining voters answer, {} are needed; start the others or add new \
-                 ones first",
+                "only {here} of the {voters} remaining voters answer, {} are needed; start the \
+                 others or add new ones first",
                 voters / 2 + 1
             ),
         },
@@ -656,6 +683,7 @@ async fn ask_silent_voters(active: &Active) {
         let members = active.handle.membership().members;
         members.iter().any(|seen| seen.id == node && seen.voter && seen.silent.is_none())
     };
+
     let wait_for_answer = async |node: NodeId| {
         if active.peers.call(node, wire::STATUS, bytes::Bytes::new(), ASK_DEADLINE).await.is_err() {
             return;
@@ -668,6 +696,7 @@ async fn ask_silent_voters(active: &Active) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
+
     let others = active.handle.membership().members.into_iter().map(|seen| seen.id);
     let silent = others.filter(|id| *id != active.identity.node && is_silent(*id));
     futures::future::join_all(silent.map(wait_for_answer)).await;
@@ -696,10 +725,12 @@ fn create_join_token(context: &NodeContext, active: &Active) -> Result<String, R
         return Err(RequestError::new(
             Code::LimitExceeded,
             format!(
-                "there are {TOKENS_MAX} unused join tokens already; use them, or wait until they expire"
+                "there are {TOKENS_MAX} unused join tokens already; use them, or wait until they \
+                 expire"
             ),
         ));
     }
+
     tokens.insert(Sha256::digest(&token).into(), now + u64::from(TOKEN_SECONDS) * 1_000);
     Ok(token)
 }
@@ -716,7 +747,7 @@ fn refuse(detail: impl Into<String>) -> RequestError {
     RequestError::new(Code::BadArguments, detail)
 }
 
-pub(crate) fn trouble(error: raft::Error) -> RequestError {
+pub(crate) fn request_error(error: raft::Error) -> RequestError {
     let code = match &error {
         raft::Error::NotLeader(_) | raft::Error::NoQuorum(_) => Code::NoLeader,
         raft::Error::Refused(_) => Code::ReconfigInProgress,

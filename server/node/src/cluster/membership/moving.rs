@@ -29,7 +29,7 @@ use tokio::time::timeout;
 
 use super::{
     joining::{in_contact, info, members},
-    members::trouble,
+    members::request_error,
 };
 use crate::{
     cluster::wire::{self, AddressReport, Info, Refused},
@@ -50,6 +50,7 @@ const REPORT_DEADLINE: Duration = Duration::from_secs(5);
 pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     // Log index of the membership that is stored in the node's identity.
     let mut stored_index = None;
     loop {
@@ -57,7 +58,8 @@ pub async fn run(context: Weak<NodeContext>) {
         let Some(context) = context.upgrade() else { return };
         // The node stores its services right after it has started this task.
         let Some(active) = context.active() else { continue };
-        look(&context, &active).await;
+
+        check_addresses(&context, &active).await;
         let index = members(&active).map(|members| members.index);
         if index.is_some() && index != stored_index {
             let now = active
@@ -83,7 +85,7 @@ pub async fn run(context: Weak<NodeContext>) {
 }
 
 /// Compares this node's addresses with the membership, and reports them if they differ.
-async fn look(context: &Arc<NodeContext>, active: &Active) {
+async fn check_addresses(context: &Arc<NodeContext>, active: &Active) {
     let node = active.identity.node;
     let own = context.address();
     let recorded = recorded(active, node);
@@ -94,6 +96,7 @@ async fn look(context: &Arc<NodeContext>, active: &Active) {
         }
         return;
     }
+
     let outcome = correct(context, active).await;
     let Some(recorded) = recorded else { return };
     let why = match outcome {
@@ -103,8 +106,9 @@ async fn look(context: &Arc<NodeContext>, active: &Active) {
         // The change has not reached this node's log yet.
         Ok(()) if in_contact(active) => return,
         Ok(()) => "no leader has recorded it yet".to_owned(),
-        Err(trouble) => trouble.detail,
+        Err(error) => error.detail,
     };
+
     context.set_notice(Some(format!(
         "node {node} is reached at {}, but the membership says {}: {why}",
         differing_addresses(&own, &recorded),
@@ -124,12 +128,14 @@ pub(crate) async fn correct(
     if recorded(active, node).as_ref() == Some(&own) {
         return Ok(());
     }
+
     let answers = report(context, active, &own).await;
     if !answers.iter().any(Result::is_ok)
         && let Some(Err(refusal)) = answers.into_iter().find(Result::is_err)
     {
         return Err(refusal);
     }
+
     if active.handle.leadership().borrow().is_leader {
         let _changing = active.admission.changing.lock().await;
         record(active, node, &own).await?;
@@ -182,6 +188,7 @@ async fn report(
             .map(|(id, member)| (member.peer, Some(id))),
     );
     targets.remove(&own.peer);
+
     let report = wire::encode(&AddressReport { node: active.identity.node, address: own.clone() });
     let calls = targets.into_iter().map(|(peer, id)| {
         let report = report.clone();
@@ -214,6 +221,7 @@ async fn report(
             }
         }
     });
+
     join_all(calls).await.into_iter().flatten().collect()
 }
 
@@ -232,6 +240,7 @@ pub async fn handle_report(
             format!("node {from} may not change the address of node {node}"),
         ));
     }
+
     let active = context.require_active()?;
     let recorded = recorded(&active, node).ok_or(Code::NotInitialized)?;
     let dialled = active.peers.members().get(&node).cloned();
@@ -239,6 +248,7 @@ pub async fn handle_report(
         confirm(context, &active, node, &recorded, &address).await?;
         active.peers.report(node, address.clone());
     }
+
     if recorded != address && active.handle.leadership().borrow().is_leader {
         let _changing = active.admission.changing.lock().await;
         record(&active, node, &address).await?;
@@ -256,32 +266,37 @@ async fn confirm(
     recorded: &Member,
     address: &Member,
 ) -> Result<(), RequestError> {
-    let it_is =
+    let is_the_member =
         |info: &Info| info.cluster == Some(active.identity.cluster) && info.node == Some(node);
     let (there, before) =
         join(info(context, &address.peer, Some(node)), info(context, &recorded.peer, Some(node)))
             .await;
     let own = active.identity.node;
+
     match there {
-        Some(info) if it_is(&info) => {}
+        Some(info) if is_the_member(&info) => {}
         Some(info) => {
-            let who =
+            let found =
                 info.node.map_or("a node without an id".to_owned(), |id| format!("node {id}"));
             return Err(refuse(format!(
-                "node {own} dialled {} and found {who}; set listen.advertise_peer to an address at which others reach it",
+                "node {own} dialled {} and found {found}; set listen.advertise_peer to an address \
+                 at which others reach it",
                 address.peer
             )));
         }
         None => {
             return Err(refuse(format!(
-                "node {own} gets no answer at {}; set listen.advertise_peer to an address at which others reach it",
+                "node {own} gets no answer at {}; set listen.advertise_peer to an address at which \
+                 others reach it",
                 address.peer
             )));
         }
     }
+
     match before {
-        Some(info) if it_is(&info) && info.address != *address => Err(refuse(format!(
-            "node {node} is running at {} too: stop one of the two, and never start a copy of a data directory",
+        Some(info) if is_the_member(&info) && info.address != *address => Err(refuse(format!(
+            "node {node} is running at {} too: stop one of the two, and never start a copy of a \
+             data directory",
             recorded.peer
         ))),
         _ => Ok(()),
@@ -302,7 +317,7 @@ pub(crate) async fn record(
     if before == *address {
         return Ok(());
     }
-    active.handle.add_learner(node, address.clone()).await.map_err(trouble)?;
+    active.handle.add_learner(node, address.clone()).await.map_err(request_error)?;
     let old = differing_addresses(&before, address);
     let new = differing_addresses(address, &before);
     tracing::info!(target: LOG_TARGET, member = %node, old, new, "a member has another address");

@@ -101,9 +101,11 @@ pub async fn carry_out(
 ) -> Result<Zxid, RequestError> {
     let active = context.require_active()?;
     wait_for_level(&active).await?;
+
     let version =
         members::send_to_leader(context, LeaderRequest::Reconfig(request), CHANGE_DEADLINE).await?;
     let zxid = Zxid(version.parse().map_err(|_| RequestError::from(Code::MarshallingError))?);
+
     let mut applied = active.handle.applied();
     let reached = async { while active.handle.zxid() < zxid && applied.changed().await.is_ok() {} };
     timeout(REACH_DEADLINE, reached).await.map_err(|_| {
@@ -132,6 +134,7 @@ async fn wait_for_level(active: &Active) -> Result<(), RequestError> {
             .map(|seen| seen.id)
             .filter(|id| *id != own);
         let statuses = join_all(others.map(|id| status::status_of(active, id))).await;
+
         let is_old =
             statuses.iter().flatten().any(|status| status.levels.1 < FEATURE_LEVEL_SIGNED_RECIPES);
         if is_old || Instant::now() >= deadline {
@@ -173,6 +176,7 @@ pub(crate) async fn lead(
     else {
         return Err(Code::ReconfigInProgress.into());
     };
+
     active.reader.barrier(Instant::now() + BARRIER_DEADLINE).await?;
     let Some((version, allowed)) = config_version(active, &request.identities).await? else {
         return Err(too_old());
@@ -186,21 +190,25 @@ pub(crate) async fn lead(
             ),
         ));
     }
+
     let members = active.handle.membership().members;
     let plan = Plan::of(&request, &members)?;
     plan.quorum(active, &members)?;
     if !allowed {
         return Err(RequestError::new(
             Code::NoAuth,
-            "a reconfig needs the permission to write /zookeeper/config, which the super user has and gives with setAcl",
+            "a reconfig needs the permission to write /zookeeper/config, which the super user has \
+             and gives with setAcl",
         ));
     }
+
     if plan.removed.contains(&active.identity.node) {
         let successor = members::successor_among(active, |node| !plan.removed.contains(&node))
             .ok_or(Code::NewConfigNoQuorum)?;
-        active.handle.transfer_leader(successor).await.map_err(members::trouble)?;
+        active.handle.transfer_leader(successor).await.map_err(members::request_error)?;
         return Err(Code::NoLeader.into());
     }
+
     tracing::info!(target: LOG_TARGET, node = %active.identity.node, ?plan, "reconfig");
     plan.carry_out(context, active).await?;
     let version = match config_version(active, &[]).await? {
@@ -264,6 +272,7 @@ impl Plan {
             // A server that both leaves and joins in one request stays.
             plan.removed.retain(|id| !named.contains(id));
         }
+
         let stay =
             members.iter().filter(|seen| seen.voter && !plan.removed.contains(&seen.id)).count();
         if stay + plan.promoted.len() + plan.added.iter().filter(|(_, votes)| *votes).count() == 0 {
@@ -282,28 +291,31 @@ impl Plan {
     ) -> Result<(), RequestError> {
         let ServerSpec { id, peer, votes, .. } = server;
         // zkCli converts the whole request to lower case.
-        let is_it = |other: &str| other.eq_ignore_ascii_case(&peer);
-        let by_address = || members.iter().find(|seen| is_it(&seen.member.peer));
+        let is_same_peer = |other: &str| other.eq_ignore_ascii_case(&peer);
+        let by_address = || members.iter().find(|seen| is_same_peer(&seen.member.peer));
         let Some(seen) = members.iter().find(|seen| seen.id == id).or_else(by_address) else {
-            if self.added.iter().any(|(other, _)| is_it(other)) {
+            if self.added.iter().any(|(other, _)| is_same_peer(other)) {
                 return Err(bad(format!("{peer} is listed twice; name each server once")));
             }
             self.added.push((peer, votes));
             return Ok(());
         };
-        if !is_it(&seen.member.peer) {
+
+        if !is_same_peer(&seen.member.peer) {
             return Err(bad(format!(
-                "server.{id} is at {}, not at {peer}: a member keeps its address; start a new one there and remove \
-                 this one",
+                "server.{id} is at {}, not at {peer}: a member keeps its address; start a new one \
+                 there and remove this one",
                 seen.member.peer
             )));
         }
         if !named.insert(seen.id) {
             return Err(bad(format!("{peer} is listed twice; name each server once")));
         }
+
         match (seen.voter, votes) {
             (true, false) => Err(bad(format!(
-                "server.{} votes and cannot become an observer: remove it, then add an empty one as observer",
+                "server.{} votes and cannot become an observer: remove it, then add an empty one \
+                 as observer",
                 seen.id
             ))),
             (false, true) => {
@@ -324,17 +336,19 @@ impl Plan {
                 (seen.voter || self.promoted.contains(&seen.id)) && !self.removed.contains(&seen.id)
             })
             .collect();
+
         let added = self.added.iter().filter(|(_, votes)| *votes).count();
         let here = added + rest.iter().filter(|seen| members::answers(active, seen)).count();
         let voters = added + rest.len();
         if here > voters / 2 {
             return Ok(());
         }
+
         Err(RequestError::new(
             Code::NewConfigNoQuorum,
             format!(
-                "only {here} of the {voters} participants of the new configuration answer; start the others \
-                     first"
+                "only {here} of the {voters} participants of the new configuration answer; start \
+                 the others first"
             ),
         ))
     }
@@ -354,13 +368,16 @@ impl Plan {
             }
             removed.extend(replaces);
         }
+
         for node in &promoted {
             members::caught_up(active, *node, CHANGE_DEADLINE / 2).await?;
         }
+
         let Ok(_changing) = timeout(CHANGING_DEADLINE, active.admission.changing.lock()).await
         else {
             return Err(Code::ReconfigInProgress.into());
         };
+
         let now = active.handle.membership();
         let votes = |node: &NodeId| now.members.iter().any(|seen| seen.id == *node && seen.voter);
         let is_member = |node: &NodeId| now.members.iter().any(|seen| seen.id == *node);
@@ -368,21 +385,25 @@ impl Plan {
             promoted.into_iter().filter(|node| is_member(node) && !votes(node)).collect();
         let (voters, learners): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
             removed.into_iter().filter(is_member).partition(votes);
+
         if !promoted.is_empty() || !voters.is_empty() {
             let removed_voters: Vec<NodeId> = voters.iter().copied().collect();
             let new_voters: Vec<NodeId> = promoted.iter().copied().collect();
             members::quorum_without(active, &removed_voters, &new_voters)?;
-            active.handle.exchange(voters, promoted, now.index).await.map_err(members::trouble)?;
+            active
+                .handle
+                .exchange(voters, promoted, now.index)
+                .await
+                .map_err(members::request_error)?;
         }
         for learner in learners {
-            active.handle.remove(learner).await.map_err(members::trouble)?;
+            active.handle.remove(learner).await.map_err(members::request_error)?;
         }
-        config::publish(context, active).await.map_err(|trouble| {
+
+        config::publish(context, active).await.map_err(|error| {
             RequestError::new(
                 Code::OperationTimeout,
-                format!(
-                    "the members are changed, but /zookeeper/config is updated later: {trouble}"
-                ),
+                format!("the members are changed, but /zookeeper/config is updated later: {error}"),
             )
         })
     }
@@ -407,6 +428,7 @@ impl ServerSpec {
         let (key, value) = line.split_once('=').ok_or_else(|| wrong("there is no ="))?;
         let id = key.trim().strip_prefix("server.").and_then(|id| id.parse().ok()).map(NodeId);
         let id = id.ok_or_else(|| wrong("no server.N is named"))?;
+
         let (place, client) = match value.trim().split_once(';') {
             Some((place, client)) => (place, Some(client.trim())),
             None => (value.trim(), None),
@@ -416,6 +438,7 @@ impl ServerSpec {
                 "several addresses of one server are not supported: a node has one peer address",
             ));
         }
+
         let (host, rest) = match place.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
             Some((host, rest)) => (format!("[{host}]"), rest),
             None => place
@@ -426,6 +449,7 @@ impl ServerSpec {
         if host.is_empty() {
             return Err(wrong("there is no host"));
         }
+
         let mut parts = rest.split(':');
         let mut port = |what: &str| {
             parts
@@ -438,6 +462,7 @@ impl ServerSpec {
         if port("the election port is invalid")? == peer_port {
             return Err(wrong("the peer port and the election port are the same"));
         }
+
         let votes = match parts.next() {
             None | Some("participant") => true,
             Some("observer") => false,
@@ -446,6 +471,7 @@ impl ServerSpec {
         if parts.next().is_some() {
             return Err(wrong("there is text after the role"));
         }
+
         if let Some(client) = client {
             let client_port = client.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
             client_port.ok_or_else(|| wrong("the client port is invalid"))?;
@@ -469,7 +495,7 @@ mod tests {
     use quorate_raft::Member;
 
     fn parse(line: &str) -> Result<(u64, String, bool, bool), Code> {
-        let server = ServerSpec::read(line).map_err(|trouble| trouble.code)?;
+        let server = ServerSpec::read(line).map_err(|error| error.code)?;
         Ok((server.id.0, server.peer, server.votes, server.client))
     }
 
@@ -482,6 +508,7 @@ mod tests {
             good(2, "zk2:2888", true, true)
         );
         assert_eq!(parse("server.9=[::1]:2888:3888:observer"), good(9, "[::1]:2888", false, false));
+
         for bad in [
             "",
             "server.2",
@@ -517,12 +544,12 @@ mod tests {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let request =
             Reconfig { joining: some(joining), leaving: some(leaving), ..Reconfig::default() };
-        Plan::of(&request, &members()).map_err(|trouble| trouble.code)
+        Plan::of(&request, &members()).map_err(|error| error.code)
     }
 
     fn plan_all(list: &str) -> Result<Plan, Code> {
         let request = Reconfig { members: Some(list.into()), ..Reconfig::default() };
-        Plan::of(&request, &members()).map_err(|trouble| trouble.code)
+        Plan::of(&request, &members()).map_err(|error| error.code)
     }
 
     fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
@@ -530,15 +557,15 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_says_who_comes_and_goes() {
+    fn a_plan_lists_added_promoted_and_removed_servers() {
         assert_eq!(plan("", ""), Ok(Plan::default()), "nothing is no error");
         assert_eq!(
             plan("", "3, 9,4"),
             Ok(Plan { removed: ids(&[3, 4]), ..Plan::default() }),
-            "9 is nobody's"
+            "no member has the id 9"
         );
         assert_eq!(plan("", "x"), Err(Code::MarshallingError));
-        assert_eq!(plan("", "1,2,3"), Err(Code::BadArguments), "nobody would vote");
+        assert_eq!(plan("", "1,2,3"), Err(Code::BadArguments), "no voter would be left");
         assert_eq!(
             plan("server.4=n4:1:2;3", "1"),
             Ok(Plan { promoted: ids(&[4]), removed: ids(&[1]), ..Plan::default() })
@@ -551,8 +578,9 @@ mod tests {
         assert_eq!(
             plan("server.1=n1:1:2;3", "1"),
             Ok(Plan::default()),
-            "who leaves and joins stays"
+            "a server that leaves and joins stays"
         );
+
         for refused in [
             "server.7=n7:1:2",
             "server.1=n9:1:2;3",
@@ -565,7 +593,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_of_all_members_lets_the_others_go() {
+    fn a_plan_of_all_members_removes_the_others() {
         let all = "# all\nserver.1=N1:1:2;3\nserver.4=n4:1:2:observer,server.7=n7:1:2\nversion=0";
         let expected =
             Plan { added: vec![("n7:1".into(), true)], removed: ids(&[2, 3]), ..Plan::default() };
@@ -573,7 +601,7 @@ mod tests {
         assert_eq!(
             plan_all("server.4=n4:1:2:observer;3"),
             Err(Code::BadArguments),
-            "nobody would vote"
+            "no voter would be left"
         );
         assert_eq!(plan_all(" ,\n"), Err(Code::BadArguments));
         assert_eq!(plan_all("junk"), Err(Code::BadArguments));

@@ -56,13 +56,18 @@ fn kind(kind: EventKind) -> &'static str {
 fn event_of(item: Result<WatchItem, Error>) -> Event {
     match item {
         Ok(WatchItem::Event { event: change, .. }) => {
-            let data = json!({"zxid": id(change.zxid.0), "kind": kind(change.kind), "path": change.path, "stat": stat(&change.stat)});
+            let data = json!({
+                "zxid": id(change.zxid.0),
+                "kind": kind(change.kind),
+                "path": change.path,
+                "stat": stat(&change.stat),
+            });
             event("change", &data)
         }
         Ok(WatchItem::Resync { zxid }) => event("resync", &json!({"zxid": id(zxid.0)})),
         Err(error) => {
-            let Refused(trouble) = error.into();
-            event("refused", &json!({"code": trouble.code.name(), "detail": trouble.detail}))
+            let Refused(error) = error.into();
+            event("refused", &json!({"code": error.code.name(), "detail": error.detail}))
         }
     }
 }
@@ -75,9 +80,10 @@ pub(super) async fn changes(
 ) -> Result<Response, Refused> {
     let client = client::reader(&console.context, &visitor).await?;
     let path = query.path.as_deref().unwrap_or("/");
-    // Anybody may watch, but gets only events that its permissions allow. Silence would not say
+    // Any client may watch, but gets only events that its permissions allow. Silence would not say
     // which one is missing.
     client.exists(path).await?;
+
     let mut watching = client.watch(path).recursive().acl_events();
     if let Some(after) = &query.after {
         let zxid =
@@ -85,6 +91,7 @@ pub(super) async fn changes(
         watching = watching.from(Zxid(zxid));
     }
     let watch = watching.await?;
+
     let ready = event("ready", &json!({"zxid": id(watch.established().0)}));
     let closing = console.context.closing().clone().cancelled_owned();
     let events = stream::iter([ready])

@@ -44,9 +44,9 @@ mod writes;
 
 /// What the page may load: its own files. `require-trusted-types-for` makes the browser refuse HTML
 /// from text.
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
-    img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'";
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors \
+    'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 /// Number of bytes of the secret that changes have to repeat.
 const CSRF_BYTES: usize = 16;
@@ -66,10 +66,12 @@ struct Console {
 pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>) -> Router<S> {
     let mut secret = [0; CSRF_BYTES];
     context.seams().random.fill(&mut secret);
-    let csrf: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let csrf = hex::encode(secret);
+
     let has_page = context.options().console;
     let console =
         Console { context, csrf: csrf.into(), writes: Arc::new(Semaphore::new(writes::AT_ONCE)) };
+
     let mut routes = Router::new()
         .route("/v1/whoami", get(reads::who_am_i))
         .route("/v1/acl", get(reads::acl))
@@ -94,6 +96,7 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>
             .route("/console/assets/{name}", get(page::asset))
             .route("/console/{*screen}", get(page::page));
     }
+
     routes.with_state(console)
 }
 
@@ -144,8 +147,8 @@ impl IntoResponse for Refused {
 }
 
 impl From<RequestError> for Refused {
-    fn from(trouble: RequestError) -> Self {
-        Self(trouble)
+    fn from(error: RequestError) -> Self {
+        Self(error)
     }
 }
 

@@ -53,11 +53,17 @@ pub(super) async fn groups(
 ) -> Answer {
     let client = client::reader(&console.context, &visitor).await?;
     let names = query.group(&client, "").groups().await?;
+
     let mut rows = Vec::new();
     for name in names.iter().take(GROUPS_MAX) {
         let GroupSettings { resources, maintenance, frozen, .. } =
             query.group(&client, name).info().await?;
-        rows.push(json!({"group": name, "resources": resources, "maintenance": maintenance, "frozen": frozen}));
+        rows.push(json!({
+            "group": name,
+            "resources": resources,
+            "maintenance": maintenance,
+            "frozen": frozen,
+        }));
     }
     Ok(Json(json!({"groups": rows, "count": names.len()})))
 }
@@ -72,11 +78,18 @@ pub(super) async fn group(
     let assignment = query.group(&client::reader(&console.context, &visitor).await?, &group);
     let state = assignment.read_for_planning().await?;
     let info = assignment.info().await?;
+
     let resources = state.snapshot.resources.iter().map(|stored| {
         let Counts { partitions, owned, moving } = Counts::of(stored);
         let name = state.name_of(stored.id);
-        json!({"resource": name, "partitions": partitions, "unowned": partitions - owned, "moving": moving})
+        json!({
+            "resource": name,
+            "partitions": partitions,
+            "unowned": partitions - owned,
+            "moving": moving,
+        })
     });
+
     Ok(Json(json!({
         "group": group,
         "maintenance": info.maintenance,

@@ -67,10 +67,13 @@ pub(super) async fn instances(State(console): State<Console>) -> Answer {
             "migrating": instance.migration.is_some(),
         })
     };
+
     let instances: Vec<Value> = listed.instances.iter().map(instance).collect();
-    Ok(Json(
-        json!({"instances": instances, "standard_pending": listed.standard_pending, "zxid": id(listed.zxid)}),
-    ))
+    Ok(Json(json!({
+        "instances": instances,
+        "standard_pending": listed.standard_pending,
+        "zxid": id(listed.zxid),
+    })))
 }
 
 async fn recipe_named(console: &Console, instance: &str) -> Result<String, Refused> {
@@ -96,6 +99,7 @@ pub(super) async fn keys(
     let recipe = recipe_named(&console, &instance).await?;
     let folders =
         FOLDERS.iter().find(|(name, _)| *name == recipe).map_or(&[][..], |(_, folders)| *folders);
+
     let client = client::reader(&console.context, &visitor).await?;
     let mut kinds = Vec::new();
     for (folder, kind) in
@@ -107,16 +111,19 @@ pub(super) async fn keys(
         if let Some(after) = &query.after {
             listing = listing.after(after);
         }
+
         let (entries, more) = match listing.page().await {
             Ok(page) => (page.entries, page.more),
             // The recipe creates this znode together with the first name.
             Err(error) if error.code() == Code::NoNode => (Vec::new(), false),
             Err(error) => return Err(error.into()),
         };
+
         let rows = entries.into_iter().map(|entry| row(&client, &instance, &recipe, entry));
         let rows: Vec<Value> = try_join_all(rows).await?.into_iter().flatten().collect();
         kinds.push(json!({"kind": kind, "keys": rows, "more": more}));
     }
+
     Ok(Json(json!({"instance": instance, "recipe": recipe, "kinds": kinds})))
 }
 
@@ -134,7 +141,8 @@ async fn row(
     }
     match client.queue(&entry.name).on(instance).stats().await {
         Ok(stats) => Ok(Some(json!({
-            "key": entry.name, "ready": stats.ready, "delayed": stats.delayed, "in_flight": stats.in_flight,
+            "key": entry.name, "ready": stats.ready, "delayed": stats.delayed,
+            "in_flight": stats.in_flight,
             "dead": stats.dead,
         }))),
         Err(error) if error.code() == Code::NotFound => Ok(None),
@@ -158,28 +166,44 @@ pub(super) async fn state(
     let recipe = recipe_named(&console, &instance).await?;
     let client = client::reader(&console.context, &visitor).await?;
     let on = instance.as_str();
+
     let state = match recipe.as_str() {
         "lock" => {
             let lock = client.lock(&key).on(on);
-            json!({"holders": first(lock.holders().await?), "waiters": first(lock.waiters().await?)})
+            json!({
+                "holders": first(lock.holders().await?),
+                "waiters": first(lock.waiters().await?),
+            })
         }
         "semaphore" => {
             let semaphore = client.semaphore(&key).on(on);
             let permits = semaphore.state().await?;
             let holders = first(semaphore.holders().await?);
             let waiters = first(semaphore.waiters().await?);
-            json!({"limit": permits.limit, "used": permits.used, "holders": holders, "waiters": waiters})
+            json!({
+                "limit": permits.limit,
+                "used": permits.used,
+                "holders": holders,
+                "waiters": waiters,
+            })
         }
         "election" => {
             let election = client.election(&key).on(on);
-            json!({"leader": election.leader().await?, "candidates": first(election.candidates().await?)})
+            json!({
+                "leader": election.leader().await?,
+                "candidates": first(election.candidates().await?),
+            })
         }
         "group" => json!({"members": first(client.group(&key).on(on).members().await?)}),
         "barrier" => json!({"state": client.barrier(&key).on(on).state().await?}),
         "counter" => {
             let number = client.counter(&key).on(on).get().await?;
             let value = client.shared_value(&key).on(on).get().await?;
-            json!({"number": number.map(|number| number.to_string()), "value": value.value, "version": value.version.to_string()})
+            json!({
+                "number": number.map(|number| number.to_string()),
+                "value": value.value,
+                "version": value.version.to_string(),
+            })
         }
         "queue" => {
             let stats = client.queue(&key).on(on).stats().await?;
@@ -192,6 +216,7 @@ pub(super) async fn state(
             )));
         }
     };
+
     Ok(Json(json!({"instance": instance, "recipe": recipe, "key": key, "state": state})))
 }
 

@@ -1,4 +1,5 @@
-//! [`SyncService`]: flagd's protocol `flagd.sync.v1` on the client port, by which flagd's own providers read flag sets.
+//! [`SyncService`]: flagd's protocol `flagd.sync.v1` on the client port, by which flagd's own
+//! providers read flag sets.
 //!
 //! The messages of all streams share their bytes, while tonic's codec would copy the document for
 //! each of 10,000 clients. So the few parts of gRPC that are needed here are implemented directly.
@@ -90,6 +91,7 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
             ));
         }
     };
+
     // Both requests have the same fields.
     let request = message(body).await?;
     let selector = parts
@@ -101,17 +103,19 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
     let action = if follows { "flagd/SyncFlags" } else { "flagd/FetchAllFlags" };
     let reading = Reading::begin(context, caller, &parts.headers, selector, action).await;
     let mut reading = reading.map_err(status)?;
+
     if follows {
         let reading = reading.reserve_stream().map_err(status)?;
         let documents = stream::unfold(Some(reading), |reading| async move {
             let mut reading = reading?;
             match reading.next().await {
                 Ok(document) => Some((Ok(document.message.clone()), Some(reading))),
-                Err(trouble) => Some((Err(status(trouble)), None)),
+                Err(error) => Some((Err(status(error)), None)),
             }
         });
         return Ok(response(documents));
     }
+
     let invalid =
         || Status::failed_precondition("the flag set is invalid; `quorate flags check` shows why");
     let document = reading.current().await.map_err(status)?.ok_or_else(invalid)?;
@@ -128,6 +132,7 @@ async fn message(body: Body) -> Result<SyncFlagsRequest, Status> {
                 "the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"
             ))
         })?;
+
     let malformed = || Status::invalid_argument("the request is not one message of flagd.sync.v1");
     if bytes.len() < HEAD_BYTES {
         return Err(malformed());
@@ -162,6 +167,7 @@ fn response(
         };
         ready(frame)
     });
+
     let mut response = Response::new(Body::new(Frames(Box::pin(frames))));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response

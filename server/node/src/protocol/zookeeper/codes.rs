@@ -108,6 +108,7 @@ fn step(request: Request) -> Result<(Step, bool), i32> {
     fn refused() -> Create {
         Create { path: "/".into(), mode: CreateMode::Ttl(0), ..Create::default() }
     }
+
     Ok(match request {
         // In a multi the flags decide: with `CONTAINER`, every operation creates a container.
         Request::Create(request)
@@ -175,6 +176,7 @@ fn touches(write: &Write, path: &str) -> bool {
     let makes = |create: &Create| {
         moves(&create.path) || create.sequential && path.starts_with(&create.path)
     };
+
     match write {
         Write::Create(create) => makes(create),
         Write::Delete { path: changed, .. } => moves(changed),
@@ -388,6 +390,7 @@ mod tests {
             assert_eq!(mode(Request::Create(request(flags as i32, 0))), expected);
             assert_eq!(mode(Request::Create2(request(flags as i32, 0))), expected);
         }
+
         assert_eq!(mode(Request::Create(request(5, 0))), bad);
         assert_eq!(mode(Request::Create(request(77, 0))), bad);
         assert_eq!(mode(Request::CreateContainer(request(4, 0))), Ok((Container, false)));
@@ -430,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_multi_tells_every_step() {
+    fn a_failed_multi_reports_every_step() {
         let (_, form) = write(Request::Multi(vec![
             Request::Create(request(0, 0)),
             Request::Delete { path: "/b".into(), version: -1 },
@@ -440,7 +443,7 @@ mod tests {
         let mut out = BytesMut::new();
         let refusal = Refusal { code: Code::NoNode, step: Some(1) };
         assert!(put_written(&mut out, 7, 9, &form, Err(refusal)));
-        let hex: String = out[20..].iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&out[20..]);
         assert_eq!(
             hex,
             "ffffffff000000000000000000ffffffff00ffffff9bffffff9bffffffff00fffffffefffffffeffffffff01ffffffff"

@@ -16,7 +16,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::{
     ZooKeeperService, commands,
-    monitor::{Line, STATE_DEADLINE, VERSION},
+    monitor::{ConnectionStats, STATE_DEADLINE, VERSION},
 };
 
 /// All words that can be allowed.
@@ -42,6 +42,7 @@ pub(super) async fn answer(
 ) -> Option<String> {
     let word = std::str::from_utf8(&word).ok()?;
     let known = WORDS.iter().find(|known| **known == word)?;
+
     if !service.settings.words.iter().any(|allowed| allowed == word || allowed == "*") {
         return Some(format!("{word} is not executed because it is not in the whitelist.\n"));
     }
@@ -52,6 +53,7 @@ pub(super) async fn answer(
     if !in_service && !ALWAYS.contains(known) {
         return Some(format!("{NOT_SERVING}\n"));
     }
+
     Some(match *known {
         "conf" => conf(service).await,
         "cons" => {
@@ -132,7 +134,7 @@ fn may_see_clients(service: &ZooKeeperService, caller: &Caller) -> bool {
     !view.access().is_required() || view.access().allows(&identities, Permission::Sessions, "/")
 }
 
-fn short(line: &Line) -> String {
+fn short(line: &ConnectionStats) -> String {
     format!(
         " /{}[1](queued={},recved={},sent={})\n",
         line.peer,
@@ -142,11 +144,12 @@ fn short(line: &Line) -> String {
     )
 }
 
-fn full(line: &Line) -> String {
+fn full(line: &ConnectionStats) -> String {
     let latency = *line.latency.lock();
     let (min, mean, max) = latency.ms();
     format!(
-        " /{}[1](queued={},recved={},sent={},sid=0x{:x},to={},lcxid=0x{:x},lzxid=0x{:x},minlat={min},avglat={mean},maxlat={max})\n",
+        " /{}[1](queued={},recved={},sent={},sid=0x{:x},to={},lcxid=0x{:x},lzxid=0x{:x},\
+         minlat={min},avglat={mean},maxlat={max})\n",
         line.peer,
         line.queued.load(Relaxed),
         line.received.load(Relaxed),
@@ -162,8 +165,8 @@ async fn server(service: &ZooKeeperService) -> String {
     let facts = service.facts().await;
     let (min, mean, max) = facts.traffic.latency.ms();
     format!(
-        "Zookeeper version: {VERSION}\nLatency min/avg/max: {min}/{mean}/{max}\nReceived: {}\nSent: {}\nConnections: \
-         {}\nOutstanding: {}\nZxid: 0x{:x}\nMode: {}\nNode count: {}\n",
+        "Zookeeper version: {VERSION}\nLatency min/avg/max: {min}/{mean}/{max}\nReceived: {}\n\
+         Sent: {}\nConnections: {}\nOutstanding: {}\nZxid: 0x{:x}\nMode: {}\nNode count: {}\n",
         facts.traffic.received,
         facts.traffic.sent,
         facts.connections,
@@ -180,6 +183,7 @@ pub(super) async fn configuration(service: &ZooKeeperService) -> Vec<(&'static s
     let settings = &service.settings;
     let port = about.address.rsplit(':').next().unwrap_or_default();
     let data = if is_customized(service) { &about.data } else { "" };
+
     vec![
         ("clientPort", port.to_owned()),
         ("secureClientPort", "-1".to_owned()),
@@ -244,6 +248,7 @@ async fn dump(service: &ZooKeeperService) -> String {
     for session in sessions.keys() {
         let _ = writeln!(text, "0x{:x}", session.0);
     }
+
     let owners: Vec<_> = sessions.iter().filter(|(_, paths)| !paths.is_empty()).collect();
     let _ = writeln!(text, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", owners.len());
     for (session, paths) in owners {
@@ -252,6 +257,7 @@ async fn dump(service: &ZooKeeperService) -> String {
             let _ = writeln!(text, "\t{path}");
         }
     }
+
     text + "Connections dump:\n"
         + &service.traffic.lines().iter().fold(String::new(), |text, line| text + &short(line))
 }
@@ -276,6 +282,7 @@ pub(super) fn by_path(service: &ZooKeeperService) -> BTreeMap<String, Vec<Sessio
         .into_iter()
         .map(|(session, connection)| (connection.id, session))
         .collect();
+
     let mut found: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
     service.services.watches.lock().each(&mut |path, connection| {
         if let Some(session) = sessions.get(&connection) {

@@ -56,7 +56,7 @@ pub async fn flush(wal: &Wal) -> std::io::Result<()> {
     let (send, receive) = tokio::sync::oneshot::channel();
     wal.flush(Box::new(move |done| drop(send.send(done))));
     let done = receive.await.unwrap();
-    // Let the spare lane run.
+    // Let the spare worker run.
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
@@ -245,12 +245,14 @@ impl Workload {
         let Some(at) = at else {
             let earlier = (0..acked).rev().find(|at| self.history[*at].view == found);
             panic!(
-                "found {:?}..{:?}, which is no state from record {acked} (acknowledged) to {}; it is record {earlier:?}",
+                "found {:?}..{:?}, which is no state from record {acked} (acknowledged) to {}; it \
+                 is record {earlier:?}",
                 found.entries.first().map(|e| e.0),
                 found.entries.last().map(|e| e.0),
                 self.history.len() - 1
             );
         };
+
         self.model = self.history[at].clone();
         self.history = vec![self.model.clone()];
         self.acked = Arc::default();

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 
 use bytes::{Bytes, BytesMut};
-use quorate_common::{auth::Caller, error::RequestError, meters::Proto};
+use quorate_common::{auth::Caller, counters::Proto, error::RequestError};
 use quorate_jute::{
     ConnectRequest, ConnectResponse, begin_frame, codes::PASSWORD_BYTES, end_frame, take_frame,
 };
@@ -37,6 +37,7 @@ pub(in crate::protocol::zookeeper) async fn run(
         // length.
         Ok(None) | Err(_) => return,
     };
+
     let frame = match first {
         First::Frame(frame) => frame,
         First::Word(word) => {
@@ -50,35 +51,38 @@ pub(in crate::protocol::zookeeper) async fn run(
             return;
         }
     };
+
     let Ok(request) = ConnectRequest::decode(&frame) else { return };
     let mut response = ConnectResponse {
         password: Bytes::from_static(&[0; PASSWORD_BYTES]),
         read_only: request.read_only.map(|_| false),
         ..ConnectResponse::default()
     };
+
     let opened = match open(service, &caller, &request).await {
         Ok(opened) => Some(opened),
-        Err(trouble) => {
+        Err(error) => {
             let registry = &service.services.registry;
-            let code = trouble.code.name();
+            let code = error.code.name();
             tracing::warn!(
                 target: LOG_TARGET,
                 node = %registry.node(),
                 peer = caller.address,
                 code,
-                detail = %trouble,
+                detail = %error,
                 "connection refused"
             );
-            registry.meters().refuse_connection(trouble.code);
-            service.services.refused(&caller, &trouble);
+            registry.meters().refuse_connection(error.code);
+            service.services.refused(&caller, &error);
             // Only these two mean that the session has ended; after other errors the client tries
             // another server.
-            if !matches!(trouble.code, Code::SessionExpired | Code::AuthFailed) {
+            if !matches!(error.code, Code::SessionExpired | Code::AuthFailed) {
                 return;
             }
             None
         }
     };
+
     let mut output = BytesMut::new();
     let at = begin_frame(&mut output);
     let attached =
@@ -90,6 +94,7 @@ pub(in crate::protocol::zookeeper) async fn run(
     }
     response.encode(&mut output);
     end_frame(&mut output, at);
+
     match opened {
         Some((connection, _)) => {
             let Some(mut driver) = Driver::new(service, &connection, &caller, io, input, output)
@@ -144,15 +149,19 @@ async fn open(
     // A restarted node must not show an older state than it showed before it stopped.
     let recovered = tokio::select! {
         biased;
-        recovered = timeout_at(Instant::now() + STUCK, services.handle.recovered()) => matches!(recovered, Ok(Ok(()))),
+        recovered = timeout_at(Instant::now() + STUCK, services.handle.recovered()) => {
+            matches!(recovered, Ok(Ok(())))
+        }
         () = services.reads.reader().out_of_service() => false,
     };
     if !recovered {
         return Err(services.registry.proposer().no_leader());
     }
     reach(&services.handle, Zxid(u64::try_from(request.last_zxid_seen).unwrap_or(0)), wait).await?;
+
     let connection =
         services.register(Proto::ZooKeeper, caller, "zookeeper".into(), caller.identities()?)?;
+
     if request.session == 0 {
         let mut bytes = [0; 16 + PASSWORD_BYTES];
         services.random.fill(&mut bytes);
@@ -168,6 +177,7 @@ async fn open(
         services.open(&connection, nonce, password, timeout_ms).await?;
         return Ok((connection, Bytes::copy_from_slice(password)));
     }
+
     if request.password.len() != PASSWORD_BYTES {
         return Err(RequestError::from(Code::AuthFailed));
     }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_common::{audit, meters::Outcome};
+use quorate_common::{audit, counters::Outcome};
 use quorate_jute::{Request, Response, codes::xid as special};
 use quorate_model::{Code, EventKind, path::parent_of};
 use quorate_tree::{View, config::CONFIG_PATH};
@@ -34,6 +34,7 @@ impl<'a> Driver<'a> {
             Slot::Read { .. } => !self.stalled,
             Slot::Error { .. } | Slot::Sasl { .. } | Slot::Unknown { .. } => true,
         });
+
         let frame = !self.full()
             && self.input.first_chunk::<4>().is_some_and(|length| {
                 usize::try_from(i32::from_be_bytes(*length))
@@ -123,14 +124,14 @@ impl<'a> Driver<'a> {
                         *front = Slot::Read { xid: *xid, request, since: *since };
                         continue;
                     }
-                    Err(trouble) => {
+                    Err(failure) => {
                         tracing::info!(
                             target: LOG_TARGET,
                             peer = %self.connection.peer,
-                            reason = %trouble,
+                            reason = %failure,
                             "reconfig refused"
                         );
-                        let Some(error) = codes::number(trouble.code) else { return self.end() };
+                        let Some(error) = codes::number(failure.code) else { return self.end() };
                         let zxid = self.floor.max(self.applied);
                         codes::put_error(&mut self.output, *xid, zxid.as_i64(), error);
                     }
@@ -168,6 +169,7 @@ impl<'a> Driver<'a> {
                     return self.end();
                 }
             }
+
             self.queue.pop_front();
         }
     }
@@ -204,6 +206,7 @@ impl<'a> Driver<'a> {
             self.stalled = true;
             return false;
         }
+
         let reader = Reader {
             services: &self.service.services,
             connection: self.connection,
@@ -224,6 +227,7 @@ impl<'a> Driver<'a> {
                     refused,
                     took,
                 );
+
                 if refused == Some(Code::NoAuth) {
                     let path = reads::path_of(request);
                     self.connection.audit(

@@ -34,21 +34,24 @@ impl<'a> Driver<'a> {
             }
             self.again = None;
         }
+
         if let Some((header, body)) = self.postponed.take() {
             self.request(header, body, view, cx);
         }
         if self.input.is_empty() || self.full() {
             return self.wait_again(cx);
         }
+
         // If a node has had no contact with a leader for a session's timeout, it stops answering
         // that session: on other nodes, the session may have ended and its locks may have new
         // owners.
         let services = &self.service.services;
         if services.reads.reader().contact().age_ms() > self.timeout_ms
-            || self.connection.is_over(services.clock.wall_ms())
+            || self.connection.is_expired(services.clock.wall_ms())
         {
             return self.end();
         }
+
         while !self.full() {
             match take_frame(&mut self.input, self.service.settings.max_buffer_bytes) {
                 Ok(None) => break,
@@ -60,11 +63,17 @@ impl<'a> Driver<'a> {
                     }
                 }
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, peer = %self.connection.peer, %error, "connection closed");
+                    tracing::debug!(
+                        target: LOG_TARGET,
+                        peer = %self.connection.peer,
+                        %error,
+                        "connection closed"
+                    );
                     return self.end();
                 }
             }
         }
+
         self.wait_again(cx);
     }
 
@@ -100,35 +109,11 @@ impl<'a> Driver<'a> {
         view: &View,
         cx: &mut Context<'_>,
     ) {
-        /// Size of a request's header, in bytes.
-        const HEADER_BYTES: usize = 8;
-        let RequestHeader { xid, op } = header;
+        let xid = header.xid;
         self.received += 1;
         self.last_xid = xid;
-        let mut body = frame.clone();
-        body.advance(HEADER_BYTES);
-        let request = match op {
-            // Only valid inside a multi; older releases that may differ are not supported.
-            op::CHECK => Err(DecodeError::Operation(op)),
-            _ => Request::decode(op, &mut Fields::new(&body)),
-        };
-        let request = match request {
-            Ok(request) => request,
-            Err(DecodeError::Operation(unknown)) if unknown == op => {
-                return self.queue_up(Slot::Unknown { xid }, view);
-            }
-            // An auth without credentials fails.
-            Err(DecodeError::Null) if op == op::AUTH => {
-                codes::put_error(&mut self.output, xid, 0, Code::AuthFailed.number());
-                return self.end();
-            }
-            // If credentials can't be decoded, the connection is closed.
-            Err(_) if matches!(op, op::AUTH | op::SASL) => return self.end(),
-            Err(_) => {
-                return self
-                    .queue_up(Slot::Error { xid, error: Code::MarshallingError.number() }, view);
-            }
-        };
+
+        let Some(request) = self.decode(&header, &frame, view) else { return };
         match request {
             Request::Ping => {
                 self.service.services.expiry.pinged(self.session, self.connection.id, 0)
@@ -198,6 +183,40 @@ impl<'a> Driver<'a> {
         }
     }
 
+    /// Decodes a request. If that fails, queues the error or ends the connection, and returns
+    /// `None`.
+    fn decode(&mut self, header: &RequestHeader, frame: &Bytes, view: &View) -> Option<Request> {
+        /// Size of a request's header, in bytes.
+        const HEADER_BYTES: usize = 8;
+
+        let RequestHeader { xid, op } = *header;
+        let mut body = frame.clone();
+        body.advance(HEADER_BYTES);
+        let decoded = match op {
+            // Only valid inside a multi; older releases that may differ are not supported.
+            op::CHECK => Err(DecodeError::Operation(op)),
+            _ => Request::decode(op, &mut Fields::new(&body)),
+        };
+
+        match decoded {
+            Ok(request) => return Some(request),
+            Err(DecodeError::Operation(unknown)) if unknown == op => {
+                self.queue_up(Slot::Unknown { xid }, view);
+            }
+            // An auth without credentials fails.
+            Err(DecodeError::Null) if op == op::AUTH => {
+                codes::put_error(&mut self.output, xid, 0, Code::AuthFailed.number());
+                self.end();
+            }
+            // If credentials can't be decoded, the connection is closed.
+            Err(_) if matches!(op, op::AUTH | op::SASL) => self.end(),
+            Err(_) => {
+                self.queue_up(Slot::Error { xid, error: Code::MarshallingError.number() }, view);
+            }
+        }
+        None
+    }
+
     /// Queues a request whose answer is ready as soon as it is at the front.
     pub(super) fn queue_up(&mut self, slot: Slot, view: &View) {
         self.queue.push_back(slot);
@@ -216,11 +235,15 @@ impl<'a> Driver<'a> {
     ) {
         // An earlier read must not show this write, but the view that answers the read may be newer
         // than the write.
-        let shows = |slot: &Slot| matches!(slot, Slot::Read { request, .. } if codes::shows(request, write));
+        let shows = |slot: &Slot| match slot {
+            Slot::Read { request, .. } => codes::shows(request, write),
+            _ => false,
+        };
         if self.queue.iter().any(shows) {
             self.postponed = Some((header, frame));
             return;
         }
+
         let seq = self.submitted + 1;
         let proposer = self.service.services.registry.proposer();
         match self.connection.submit(proposer, seq, seq, self.answered, write) {
@@ -235,13 +258,13 @@ impl<'a> Driver<'a> {
                     done: None,
                 });
             }
-            Err(trouble) if trouble.code == Code::Overloaded => {
+            Err(failure) if failure.code == Code::Overloaded => {
                 self.postponed = Some((header, frame));
                 self.again = Some(Box::pin(sleep_until(Instant::now() + TRY_AGAIN)));
             }
-            Err(trouble) => {
-                self.connection.turned_away(seq, write.into(), &trouble);
-                match codes::number(trouble.code) {
+            Err(failure) => {
+                self.connection.count_refused(seq, write.into(), &failure);
+                match codes::number(failure.code) {
                     Some(error) => self.queue_up(Slot::Error { xid: header.xid, error }, view),
                     None => self.end(),
                 }
@@ -286,10 +309,11 @@ impl<'a> Driver<'a> {
                     }
                     Err(tokens::unknown_token())
                 }
-                Err(trouble) => Err(trouble),
+                Err(failure) => Err(failure),
             },
             scheme => auth::of_zookeeper(scheme, credential, self.caller),
         };
+
         self.token_until = None;
         match known.and_then(|identity| self.connection.authenticate(identity)) {
             Ok(()) => {
@@ -297,14 +321,14 @@ impl<'a> Driver<'a> {
                 self.service.services.watches.lock().authenticated(self.connection);
                 codes::put_error(&mut self.output, xid, 0, 0);
             }
-            Err(trouble) => {
-                tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
+            Err(failure) => {
+                tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{failure}");
                 self.service.services.registry.meters().auth_failures.fetch_add(1, Relaxed);
                 self.connection.audit(
                     audit::Event::AuthFailed,
                     "auth",
                     "",
-                    Some(trouble.code),
+                    Some(failure.code),
                     Zxid(0),
                 );
                 codes::put_error(&mut self.output, xid, 0, Code::AuthFailed.number());

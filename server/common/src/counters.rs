@@ -1,4 +1,5 @@
-//! [`Meters`]: the counters and timings of a node; `server/node/src/metrics.rs` exports them.
+//! [`Meters`]: the counters and timings of a node; `server/node/src/metrics/export.rs` exports
+//! them.
 //!
 //! They are a fixed number of plain atomics: a request needs no lock, no allocation and no label. A
 //! [`Histogram`] has buckets of doubling width, starting at a microsecond (or a byte), so that
@@ -6,8 +7,8 @@
 //! nodes in one process. Counters are not read atomically together: a scrape may see a request in
 //! one series and not yet in the next.
 //!
-//! Not here: names, units and text (`server/node/src/metrics.rs`), and values that are computed
-//! only when metrics are read.
+//! Not here: names, units and text (`server/node/src/metrics/export.rs`), and values that are
+//! computed only when metrics are read.
 
 use std::{
     sync::{
@@ -196,7 +197,7 @@ impl From<&Read> for Op {
 kinds! {
     /// The outcome of a request: done, refused by the state machine, or failed for an operational
     /// reason.
-    Outcome { Done = "done", Refused = "refused", RequestError = "trouble", }
+    Outcome { Done = "done", Refused = "refused", Trouble = "trouble", }
 }
 
 kinds! {
@@ -415,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn the_replay_of_a_log_is_told_from_its_snapshot_on() {
+    fn the_replay_of_a_log_is_measured_from_its_snapshot_on() {
         let replay = LogReplay::default();
         assert_eq!(replay.percent(), None);
         replay.begin(100, 300);
@@ -443,7 +444,7 @@ mod tests {
         meters.request(
             Proto::ZooKeeper,
             Op::from(&Read::Sync),
-            Outcome::RequestError,
+            Outcome::Trouble,
             Some(Code::NoLeader),
             Duration::ZERO,
         );
