@@ -21,6 +21,7 @@ fn main() -> ExitCode {
         }
         Err(error) => error.exit(),
     };
+
     let format = cli.globals.output;
     match cli::run(cli) {
         Ok(()) => ExitCode::SUCCESS,

@@ -221,12 +221,14 @@ fn run(
     let mut decoder = Decoder::default();
     let mut calls = 0;
     let mut known = has(&state, instance);
+
     while let Some(entry) = reader.entry().map_err(|error| refused(file, error))? {
         let zxid = zxid_of(state.zxid_base(), entry.index);
         // Only the very first entry comes before all zxids.
         if zxid <= state.last_zxid() && (entry.index > 0 || !entry.command.is_empty()) {
             return Err(damaged(format!("entry {zxid} does not follow {}", state.last_zxid())));
         }
+
         if entry.command.is_empty() {
             if zxid > state.last_zxid() {
                 state.skip(zxid);
@@ -234,6 +236,7 @@ fn run(
             }
             continue;
         }
+
         let command = decoder
             .decode(&entry.command)
             .map_err(|error| damaged(format!("entry {zxid}: {error}")))?;
@@ -250,6 +253,7 @@ fn run(
         }
         known = known || has(&state, instance);
     }
+
     let Head { zxid, digest, cluster, .. } = facts.head;
     if (state.last_zxid(), state.digest()) != (zxid, digest) || state.cluster() != Some(cluster) {
         return Err(damaged(format!(
@@ -259,6 +263,7 @@ fn run(
             state.last_zxid()
         )));
     }
+
     if !known {
         let view = state.view();
         let names: Vec<String> = view.instances().map(|instance| instance.name).collect();
@@ -268,6 +273,7 @@ fn run(
             if names.is_empty() { "there are none".into() } else { names.join(", ") }
         )));
     }
+
     let recorded = state.instance(instance).and_then(|instance| instance.facts.plugin);
     let divergence = trial.divergence;
     Ok(Report {
@@ -348,12 +354,14 @@ impl<'a> Trial<'a> {
             }
             _ => None,
         };
+
         let tried = self.state.apply(zxid, term, activates.as_ref().unwrap_or(command), recipes);
         let mut then = visible_outputs(applied);
         let mut now = visible_outputs(&tried);
         if let Err(failure) = self.state.finish_migration(self.instance, recipes) {
             now.push(VisibleOutput::Activated(Err(failure)));
         }
+
         let began = self.meantime.is_some();
         let migrates = recorded.is_some_and(|instance| instance.facts.status == Status::Migrating);
         if let Some((then_before, now_before)) = self.meantime.take() {
@@ -364,6 +372,7 @@ impl<'a> Trial<'a> {
             self.meantime = Some((then, now));
             return;
         }
+
         if began {
             remove_answered_parks(&mut then);
             remove_answered_parks(&mut now);
@@ -375,6 +384,7 @@ impl<'a> Trial<'a> {
                 now.retain(|output| !matches!(output, VisibleOutput::Activated(_)));
             }
         }
+
         let mut missing = without(&then, &now);
         let mut new = without(&now, &then);
         // An activation that was refused in the cluster, too, changed nothing there.
@@ -385,6 +395,7 @@ impl<'a> Trial<'a> {
             missing.push(VisibleOutput::Activated(Ok(())));
             new.push(VisibleOutput::Activated(Err(failure)));
         }
+
         if missing.is_empty() && new.is_empty() && order_of(&then) == order_of(&now) {
             return;
         }
@@ -422,17 +433,20 @@ fn visible_outputs(applied: &Applied) -> Vec<VisibleOutput> {
             }
         });
     }
+
     let completions = applied.completions.iter();
     all.extend(completions.map(|(session, seq, _, answer)| VisibleOutput::Answer {
         session: *session,
         seq: *seq,
         answer: answer.clone(),
     }));
+
     let notices = applied.notices.iter();
     all.extend(notices.map(|(session, notice)| VisibleOutput::Notice {
         session: *session,
         payload: notice.payload.clone(),
     }));
+
     let emitted = applied.changes.iter().filter(|change| change.kind == EventKind::Emitted);
     all.extend(emitted.map(|change| VisibleOutput::Event {
         path: change.path.to_string(),

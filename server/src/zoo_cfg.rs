@@ -173,6 +173,7 @@ pub fn read(
         })?;
         lines.extend(properties(&path, &dynamic)?);
     }
+
     let mut reading = Reading::default();
     let mut set = |key, value: String, place: &str, old: &str| {
         reading.settings.push((key, value, format!("{place} {old}")));
@@ -182,6 +183,7 @@ pub fn read(
         // ZooKeeper's own files stay unchanged beside Quorate's, so that going back is possible.
         set("node.data", format!("{}/quorate", dir.trim_end_matches('/')), place, "dataDir");
     }
+
     let servers = servers(&mut lines)?;
     let own = own(&servers, data.as_ref().map(|(_, dir)| dir.as_str()), name, file)?;
     let every_address = |host: &str| {
@@ -195,6 +197,7 @@ pub fn read(
         )
     });
     let notes: Vec<String> = notes.collect();
+
     if !servers.is_empty() {
         let place = &servers[0].place;
         let join: Vec<String> =
@@ -204,6 +207,7 @@ pub fn read(
     if let Some(own) = own {
         set("listen.peer", format!("{}:{}", own.host, own.peer_port), &own.place, "server.N");
     }
+
     let port = remove_key(&mut lines, "clientPort");
     let address = remove_key(&mut lines, "clientPortAddress");
     let listed = own.and_then(|own| own.client.clone().map(|client| (own.place.clone(), client)));
@@ -218,12 +222,14 @@ pub fn read(
     if let Some((place, client, old)) = client {
         set("listen.zookeeper", client, &place, old);
     }
+
     let admin_port = remove_key(&mut lines, "admin.serverPort");
     let admin_host = remove_key(&mut lines, "admin.serverAddress");
     if let Some((place, port)) = admin_port {
         let host = admin_host.map_or_else(|| "127.0.0.1".to_owned(), |(_, host)| host);
         set("listen.http", format!("{host}:{port}"), &place, "admin.serverPort");
     }
+
     if let Some((place, tick)) = remove_key(&mut lines, "tickTime") {
         // In ZooKeeper, the bounds of a session's timeout depend on the tick if they are not set.
         let tick: u64 = tick
@@ -238,6 +244,7 @@ pub fn read(
             }
         }
     }
+
     reading.notes = notes;
     for (place, key, value) in lines {
         account(&mut reading, &place, &key, value)?;
@@ -258,6 +265,7 @@ fn account(
         ));
         return Ok(());
     }
+
     let fate = KEY_HANDLING.iter().find(|(known, _)| *known == key).map(|(_, fate)| fate);
     match fate {
         Some(Fate::Same(ours)) => {
@@ -333,6 +341,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
             "{place}: {key}={value}: {what}; expected host:port:port[:role][;[address:]port]"
         ))
     };
+
     let id: u64 = id.parse().map_err(|_| wrong("the number after `server.` is none"))?;
     let (peer, client) = match value.split_once(';') {
         Some((peer, client)) => (peer, Some(client)),
@@ -343,6 +352,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
             "several addresses of one server are not taken: a node has one peer address",
         ));
     }
+
     let (host, ports) = match peer.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
         Some((host, ports)) => (format!("[{host}]"), ports),
         None => peer
@@ -353,6 +363,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
     if host.is_empty() {
         return Err(wrong("no host"));
     }
+
     let mut parts = ports.split(':');
     let peer_port = parts
         .next()
@@ -372,6 +383,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
         }
         Some(_) => return Err(wrong("the role is neither participant nor observer")),
     }
+
     let client = client.map(|client| {
         let address =
             if client.contains(':') { client.to_owned() } else { format!("0.0.0.0:{client}") };
@@ -397,6 +409,7 @@ fn own<'a>(
             "{name}: there are servers and no dataDir, so that myid cannot be found"
         )));
     };
+
     let path = Path::new(data).join("myid");
     let file_name = path.display();
     let text = file(&path).map_err(|error| {
@@ -404,12 +417,14 @@ fn own<'a>(
             "{file_name} cannot be read: {error}; write the number of this server there, as for ZooKeeper"
         ))
     })?;
+
     let id: u64 = text.trim().parse().map_err(|_| {
         ZooCfgError(format!(
             "{file_name}: {:?} is no number; write that of this server",
             text.trim()
         ))
     })?;
+
     let found = servers.iter().find(|server| server.id == id);
     found.map(Some).ok_or_else(|| {
         ZooCfgError(format!("{file_name} says {id}, and {name} has no server.{id}; correct either"))
@@ -442,10 +457,12 @@ fn properties(name: &str, text: &str) -> Result<Vec<(String, String, String)>, Z
             line.pop();
             line += lines.next().map_or("", |(_, more)| more.trim());
         }
+
         let place = format!("{name}:{}", at + 1);
         let (key, value) = line.split_once('=').ok_or_else(|| {
             ZooCfgError(format!("{place}: {line:?} is no key=value; correct or remove the line"))
         })?;
+
         // This format has no quotes: a value that has them was copied from a shell script.
         let value = value.trim();
         let value =

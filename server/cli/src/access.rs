@@ -189,6 +189,7 @@ fn texts(holder: &Holder) -> Vec<String> {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let admin = admin(globals)?;
     let output = globals.output();
+
     match command {
         Commands::Ls { identity } => {
             let all = admin.access().await?;
@@ -204,6 +205,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     "roles": holder.roles,
                 })
             };
+
             if !all.grants_required {
                 output.remark(
                     "Reading, writing and calling need no grant now; `quorate access mode granted` changes that.",
@@ -224,6 +226,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Test(args) => {
             let grant = args.grant()?;
             let result = admin.test_access(Some(&args.identity), &grant).await?;
+
             if !result.grants_required {
                 output.remark(
                     "Note: the mode is open, so it is allowed without a grant until `quorate access mode granted`.",
@@ -235,6 +238,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     args.path
                 ));
             }
+
             if result.granted {
                 return output.show(&json!({"allowed": "yes"}));
             }
@@ -249,6 +253,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             if required && admin.access().await?.holders.is_empty() {
                 output.remark("No identity has a grant yet: every client is refused until `quorate access grant`.");
             }
+
             // The mode is set, whether or not the node answers this.
             if required
                 && admin
@@ -258,6 +263,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             {
                 output.remark(&format!("Warning: {LOOPBACK_WARNING}."));
             }
+
             let name = if required { "granted" } else { "open" };
             output.show(&json!({"mode": name, "zxid": id(zxid.0)}))
         }
@@ -276,6 +282,7 @@ pub async fn run_role(globals: &Globals, command: RoleCommands) -> Outcome {
             let role = |holder: &Holder| {
                 Some(holder.identity.as_ref().filter(|who| who.scheme == "role")?.id.clone())
             };
+
             let rows = all.holders.iter().filter_map(|holder| {
                 let name = role(holder)?;
                 let having = all.holders.iter().filter(|other| other.roles.contains(&name));

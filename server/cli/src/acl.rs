@@ -67,6 +67,7 @@ pub fn parse(text: &str) -> Outcome<Vec<Acl>> {
         let permissions = Permissions::parse(permissions)?;
         (!scheme.is_empty()).then(|| Acl { permissions, identity: Identity::new(scheme, id) })
     };
+
     let mut acl: Vec<Acl> = Vec::new();
     let mut begun = String::new();
     for part in text.split(',') {
@@ -79,6 +80,8 @@ pub fn parse(text: &str) -> Outcome<Vec<Acl>> {
             None => begun.push(','),
         }
     }
+
+    // Text that is left over is an incomplete entry.
     match begun.strip_suffix(',') {
         None => match acl
             .iter()

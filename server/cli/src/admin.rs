@@ -44,6 +44,7 @@ pub async fn connect_within(globals: &Globals, limit: Duration) -> Outcome<Admin
     let Target { hosts, tls, .. } = context::target(globals)?;
     let connector = tls::connector(tls, Arc::new(Tcp))?;
     let credentials = credentials(globals)?;
+
     let mut tried = Vec::new();
     for host in hosts {
         match connect_as(&connector, &host, &credentials, limit).await {
@@ -51,6 +52,7 @@ pub async fn connect_within(globals: &Globals, limit: Duration) -> Outcome<Admin
             connected => return connected,
         }
     }
+
     let tried = tried.join("; ");
     let hint = connect::dev_hint(&context::endpoints(globals)?, &tried);
     Err(Failure::new(Exit::Unreachable, format!("no node can be reached: {tried}{hint}")))
@@ -109,16 +111,20 @@ pub fn refused(status: Status) -> Failure {
         }
         text => text,
     };
+
     // For a closed connection the reason is in the sources of the error.
     if let Some(source) = std::error::Error::source(&status) {
         return Failure::new(Exit::Unreachable, root_cause(source));
     }
+
     let named = text.split_once(" (").and_then(|(_, rest)| rest.split_once("): "));
     if let Some((number, detail)) = named
         && let Some(code) = number.parse().ok().and_then(Code::from_number)
     {
         return Failure::coded(code, if detail.is_empty() { code.text() } else { detail });
     }
+
+    // Without a code of Quorate in the message, gRPC's code decides.
     let exit = match status.code() {
         tonic::Code::Unavailable | tonic::Code::DeadlineExceeded | tonic::Code::Cancelled => {
             Exit::Unreachable

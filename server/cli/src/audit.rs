@@ -38,6 +38,7 @@ pub enum Commands {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let Commands::Tail { last, follow } = command;
     let Target { hosts, tls, .. } = context::target(globals)?;
+
     let mut entries = Vec::new();
     let mut live = Vec::new();
     let mut refused = None;
@@ -57,9 +58,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             }
         }
     }
+
     if entries.is_empty() && live.is_empty() {
         return refused.map_or(Ok(()), Err);
     }
+
     let mut lines = entries.into_iter().collect::<Result<Vec<String>, _>>()?;
     // Each line begins with its time.
     lines.sort();

@@ -46,10 +46,12 @@ pub(super) async fn findings(globals: &Globals) -> Outcome<Vec<Finding>> {
     let Target { hosts, tls, .. } = context::target(globals)?;
     let connector = tls::connector(tls, Arc::new(Tcp))?;
     let credentials = credentials(globals)?;
+
     let test = async |host: &String| {
         let mut node = admin::connect_as(&connector, host, &credentials, globals.timeout()).await?;
         let reply =
             node.test_host(v1::TestHostRequest {}).await.map_err(admin::refused)?.into_inner();
+
         // The test takes time, so the clock is read with a call that takes none.
         let start = Instant::now();
         let sent_ms = SystemClock.wall_ms();
@@ -60,6 +62,7 @@ pub(super) async fn findings(globals: &Globals) -> Outcome<Vec<Finding>> {
         let clock_ahead_ms = i64::try_from(time_ms).unwrap_or_default().saturating_sub(here_ms);
         Outcome::Ok(Tested { reply, clock_ahead_ms, uncertain_ms: trip_ms / 2 + 1 })
     };
+
     let answers = join_all(hosts.iter().map(test)).await;
     let answers = answers.into_iter().map(|answer| answer.map_err(|failure| failure.text));
     Ok(examine(&hosts.into_iter().zip(answers).collect::<Vec<_>>()))
@@ -89,6 +92,7 @@ fn examine(answers: &[(String, Result<Tested, String>)]) -> Vec<Finding> {
             }
         }
     }
+
     findings.extend(of_clocks(&tested));
     findings.extend(of_lists(&tested));
     findings
@@ -128,6 +132,7 @@ fn of_disk(host: &str, reply: &v1::TestHostReply) -> Finding {
             format!("{host} can't write its data: {}", reply.disk_error),
         );
     }
+
     if reply.free_bytes < reply.low_bytes {
         let detail = format!(
             "{host} has {} MiB free; below {} MiB it accepts only deletes",
@@ -136,6 +141,7 @@ fn of_disk(host: &str, reply: &v1::TestHostReply) -> Finding {
         );
         return finding("disk", Verdict::Critical, detail);
     }
+
     let typical = reply.sync_us.get(reply.sync_us.len() / 2).copied().unwrap_or_default();
     let slowest = reply.sync_us.last().copied().unwrap_or_default();
     let found = verdict(typical, SYNC_WARNING_US, SYNC_CRITICAL_US).max(verdict(
@@ -148,6 +154,7 @@ fn of_disk(host: &str, reply: &v1::TestHostReply) -> Finding {
     } else {
         "; use a faster disk, or one that nothing else writes to"
     };
+
     let typical = milliseconds(typical);
     let slowest = milliseconds(slowest);
     finding(
@@ -165,6 +172,7 @@ fn of_connection(host: &str, peer: &v1::PeerTest) -> Finding {
             format!("{host} can't reach {}: {}", peer.address, peer.error),
         );
     }
+
     let found = verdict(peer.round_trip_us, ROUND_TRIP_WARNING_US, ROUND_TRIP_CRITICAL_US);
     let advice = match found {
         Verdict::Ok => "",
@@ -183,6 +191,7 @@ fn of_clocks(tested: &[&Tested]) -> Option<Finding> {
     let latest = tested.iter().max_by_key(|host| host.clock_ahead_ms)?;
     let differ_ms = latest.clock_ahead_ms - earliest.clock_ahead_ms;
     let certain_ms = differ_ms - latest.uncertain_ms - earliest.uncertain_ms;
+
     if certain_ms < CLOCK_WARNING_MS {
         return Some(finding(
             "clock",
@@ -190,6 +199,7 @@ fn of_clocks(tested: &[&Tested]) -> Option<Finding> {
             format!("the clocks differ by {differ_ms} ms or less"),
         ));
     }
+
     let ahead = &latest.reply.peer_address;
     let behind = &earliest.reply.peer_address;
     let detail = format!(
@@ -202,6 +212,7 @@ fn of_lists(tested: &[&Tested]) -> Option<Finding> {
     let lists: BTreeSet<BTreeSet<&String>> =
         tested.iter().map(|host| host.reply.join.iter().collect()).collect();
     let first = lists.first()?;
+
     if lists.len() > 1 {
         let text = "the nodes were started with different lists in --join; use the same list for all of them";
         return Some(finding("join", Verdict::Critical, text));

@@ -69,6 +69,7 @@ pub async fn run(globals: &Globals, args: Args) -> Outcome {
     } else {
         of_cluster(globals).await?
     };
+
     let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Unknown);
     globals.output().show(&rows(&findings))?;
     if worst == Verdict::Ok {
@@ -89,6 +90,7 @@ pub fn rows(findings: &[Finding]) -> Vec<Value> {
 pub async fn of_cluster(globals: &Globals) -> Outcome<Vec<Finding>> {
     let Target { hosts, tls, .. } = context::target(globals)?;
     let connector = tls::connector(tls, Arc::new(Tcp))?;
+
     let mut answers = Vec::new();
     for host in &hosts {
         let answer = async {

@@ -98,6 +98,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         limit_of(globals, matches!(command, Commands::Init { .. } | Commands::Transfer { .. })),
     )
     .await?;
+
     match command {
         Commands::Status => {
             let status =
@@ -113,6 +114,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     return show_cluster(globals, &status.cluster, &status.members);
                 }
             }
+
             let reply =
                 admin.init(v1::InitRequest { single }).await.map_err(admin::refused)?.into_inner();
             let recipes = access::admin(globals)?.timeout(limit_of(globals, true));
@@ -121,6 +123,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     "The standard recipes are still being set up ({error}); `quorate recipe list` shows those that are there."
                 ));
             }
+
             globals.output().remark("The cluster is running. Its members:");
             show_cluster(globals, &reply.cluster, &reply.members)
         }
@@ -151,6 +154,7 @@ pub async fn run_member(globals: &Globals, command: MemberCommands) -> Outcome {
     let mut admin =
         admin::connect_within(globals, limit_of(globals, !matches!(command, MemberCommands::Ls)))
             .await?;
+
     let reply = match command {
         MemberCommands::Ls => {
             let status =
@@ -179,6 +183,7 @@ pub async fn run_member(globals: &Globals, command: MemberCommands) -> Outcome {
             admin.replace_member(v1::ReplaceMemberRequest { old, new }).await
         }
     };
+
     show_members(globals, reply)
 }
 
@@ -265,6 +270,7 @@ pub fn member_table(all: &[v1::Member]) -> Value {
 fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
     let output = globals.output();
     let value = status_value(status);
+
     if output.is_json() {
         output.show(&value)?;
     } else {
@@ -278,6 +284,7 @@ fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
                 fields.shift_remove("warnings").unwrap_or_default(),
             )
         });
+
         output.show(&head)?;
         if let Some((_, warnings)) = rest {
             output.line("")?;
@@ -287,6 +294,7 @@ fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
             }
         }
     }
+
     if status.leader == 0 {
         return Err(Failure::new(Exit::Unreachable, no_leader(status)));
     }
@@ -298,6 +306,7 @@ pub fn no_leader(status: &v1::StatusReply) -> String {
     if status.cluster.is_empty() {
         return "the cluster is not initialised: run `quorate cluster init`".into();
     }
+
     let missing: Vec<String> = status
         .members
         .iter()

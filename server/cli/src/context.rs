@@ -70,6 +70,7 @@ impl From<NoTarget> for Failure {
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     let file = Contexts::file()?;
     let mut all = Contexts::read(&file)?;
+
     match command {
         Commands::Add { name, endpoints } => {
             let endpoints = with_parameters(&endpoints, &flags(globals)?);
@@ -78,6 +79,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                 let text = "a token doesn't belong in the file of contexts; leave it out, and set QUORATE_TOKEN";
                 return Err(Failure::usage(text));
             }
+
             if all.contexts.is_empty() {
                 all.current = Some(name.clone());
                 globals.output().remark(&format!(
@@ -109,6 +111,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             return globals.output().show(&rows);
         }
     }
+
     let text = toml::to_string(&all).map_err(|error| Failure::failed(error.to_string()))?;
     let write = || {
         file.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -150,6 +153,7 @@ fn flags(globals: &Globals) -> Outcome<Vec<(&'static str, String)>> {
             parameters.push((parameter, path::absolute(file)?.display().to_string()));
         }
     }
+
     parameters.extend(globals.tls_server_name.iter().map(|name| ("server_name", name.clone())));
     match parameters.iter().find(|(_, value)| value.contains(['&', '?'])) {
         Some((parameter, value)) => Err(Failure::usage(format!(

@@ -208,6 +208,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 }
                 _ => node.data,
             };
+
             if output.is_json() {
                 let (data, encoding) = output::data(data.as_deref());
                 return output.show(
@@ -241,6 +242,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 call = call.with_stat();
             }
             let mut entries = if reading.local { call.local() } else { call }.stream();
+
             let mut rows = Vec::new();
             while let Some(entry) = entries.next().await {
                 let entry = entry?;
@@ -286,6 +288,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 .iter()
                 .map(|identity| json!({"scheme": identity.scheme, "id": identity.id}))
                 .collect();
+
             // Shown as remarks, because the output for programs is only the list of identities.
             // Older nodes don't support this call.
             if let Ok(reply) = access::admin(globals)?.who_am_i().await {
@@ -336,9 +339,11 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
         mode,
         sequential: args.sequential,
     };
+
     let mut signals = args.ephemeral.then(Signals::install).transpose()?;
     let builder = connect::builder(globals, globals.timeout())?.timeout(args.session_timeout);
     let client = connect::open(globals, builder).await?;
+
     let created = async {
         if let Some(parent) =
             path::parent_of(&args.path).filter(|parent| args.parents && *parent != "/")
@@ -359,6 +364,7 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
         }
         Err(error) => Err(error.into()),
     };
+
     if let Ok((path, stat)) = &result {
         show_created(globals, path, stat)?;
         if let Some(signals) = &mut signals {
@@ -366,6 +372,7 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
             wait_for_signal(&client, signals).await?;
         }
     }
+
     client.close().await;
     result.map(|_| ())
 }
@@ -410,6 +417,7 @@ async fn remove(globals: &Globals, path: &str, recursive: bool, version: i32) ->
         parts::sweep(&client, path, None).await?;
         Ok(count)
     };
+
     let removed: Result<u64, Error> = removed.await;
     client.close().await;
     let count = removed?;
@@ -432,12 +440,14 @@ async fn tree(
     if !output.is_json() {
         output.line(top)?;
     }
+
     // Depth first without recursion: for each level, the siblings that are still to be shown.
     let mut levels = vec![children(client, top, all, reading).await?.into_iter().peekable()];
     let mut paths = vec![top.to_owned()];
     if depth == 0 {
         levels.clear();
     }
+
     while let Some(level) = levels.last_mut() {
         let Some((name, num_children)) = level.next() else {
             levels.pop();
@@ -446,6 +456,7 @@ async fn tree(
         };
         let last = level.peek().is_none();
         let path = path::join(paths.last().map_or("/", String::as_str), &name);
+
         if output.is_json() {
             output.line(
                 &json!({"path": path, "depth": levels.len(), "num_children": num_children})
@@ -459,6 +470,7 @@ async fn tree(
                 .collect();
             output.line(&format!("{stems}{}{name}", if last { "└── " } else { "├── " }))?;
         }
+
         if num_children > 0 && levels.len() < depth as usize {
             match children(client, &path, all, reading).await {
                 Ok(below) => {

@@ -73,23 +73,27 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     if import::is_recipe_znode(&args.path) {
         return Err(Failure::new(Exit::Denied, format!("{}: {}", args.path, import::RECIPES_ONLY)));
     }
+
     let started = Instant::now();
     let client = connect::reader(globals).await?;
     if client.exists(&args.path).await?.is_none() {
         return Err(Failure::new(Exit::NotFound, format!("{}: no such znode", args.path)));
     }
     prepare(&args.dir, args.force)?;
+
     let bar = import::bar(globals, 0, "exporting");
     bar.set_length(0);
     let done = unless_signalled(walk(&client, &args, &bar)).await;
     bar.finish_and_clear();
     let done = done?;
+
     for trouble in done.failed.iter().take(20) {
         globals.output().remark(trouble);
     }
     if done.left_out {
         globals.output().remark(&format!("left out {RECIPES_ROOT}: {}", import::RECIPES_ONLY));
     }
+
     let seconds = started.elapsed().as_secs_f64();
     if globals.output().is_json() {
         globals.output().show(&json!({
@@ -107,6 +111,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             "{files} files and {folders} folders, {bytes} bytes in {seconds:.1} s; {failed} failed"
         ))?;
     }
+
     if done.failed.is_empty() {
         return Ok(());
     }
@@ -147,6 +152,7 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                 }
                 Err(error) => return Err(error.into()),
             };
+
             if entry.name == parts::HIDDEN {
                 continue;
             }
@@ -155,11 +161,13 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                 done.left_out = true;
                 continue;
             }
+
             let stat = entry.stat.unwrap_or_default();
             let Some(target) = inside(&dir, &entry.name) else {
                 done.failed.push(format!("{path}: the name cannot be a file name"));
                 continue;
             };
+
             let mut data = entry.data;
             if data.is_none() && stat.num_children == 0 {
                 // The znode has no data, or can't be read, or its data were omitted because the
@@ -172,6 +180,7 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                     }
                 }
             }
+
             let written = match data {
                 Some(data) if stat.num_children == 0 => {
                     write_file(client, &path, &data, &target, args.force).await.map(|bytes| {
@@ -239,12 +248,14 @@ async fn write_file(
             format!("{}: it exists; add --force to write over it", target.display()),
         ));
     }
+
     let mut file = NewFile::create(target, 0o666).map_err(named)?;
     let mut bytes = 0;
     let mut append = |piece: &[u8]| {
         bytes += piece.len() as u64;
         file.write_all(piece).map_err(named)
     };
+
     match parts::Manifest::read(data) {
         Some(manifest) => parts::fetch_into(client, path, &manifest?, &mut append).await?,
         None => append(data)?,

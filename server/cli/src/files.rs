@@ -100,6 +100,7 @@ impl Destination {
         if target.as_os_str() == "-" {
             return Ok(Self::Stream(Box::new(io::stdout())));
         }
+
         // /dev/stdout may be a link to a file, which must not be replaced by a new one.
         let is_stream = target.starts_with("/dev") || target.starts_with("/proc");
         match fs::metadata(target) {
@@ -116,6 +117,7 @@ impl Destination {
             }
             _ => {}
         }
+
         let file = NewFile::create(target, 0o600).map_err(named(target))?;
         Ok(Self::File(file, target.into()))
     }

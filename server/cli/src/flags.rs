@@ -164,6 +164,7 @@ async fn get(globals: &Globals, name: String, version: Option<u32>) -> Outcome {
             _ => (current(&set).await?, None),
         },
     };
+
     if output.is_json() {
         let (document, encoding) = crate::output::data(Some(&document));
         return output.show(&json!({"set": set.name, "version": version, "document": document, "encoding": encoding}));
@@ -231,6 +232,7 @@ async fn log(globals: &Globals, name: String) -> Outcome {
     let set = Set { client: connect::reader(globals).await?, name };
     let state = known_state(globals, &set).await?;
     remark_unrecorded(output, &set.name, &state);
+
     let rows = state.versions.iter().rev().map(|version| {
         let Record { who, message, sha256, rollback_to, .. } = &version.record;
         if output.is_json() {
@@ -254,6 +256,7 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
     let output = globals.output();
     let set = Set { client: connect::reader(globals).await?, name };
     let state = known_state(globals, &set).await?;
+
     let version_or_file = async |text: &str| match text.parse() {
         Ok(number) => set.document(&state.versions, number).await,
         Err(_) => read_document(text),
@@ -264,6 +267,7 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
         None if from.parse::<u32>().is_ok() => (version_or_file(from).await?, now()),
         None => (now(), version_or_file(from).await?),
     };
+
     let found = differences(&old, &new);
     if output.is_json() {
         return output
@@ -273,6 +277,7 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
         output.remark("No flag differs.");
         return Ok(());
     }
+
     let texts: Vec<String> = found.iter().map(|difference| difference.to_text()).collect();
     output.line(texts.join("\n").trim_end())
 }

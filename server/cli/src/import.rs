@@ -115,6 +115,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     if is_recipe_znode(&args.at) {
         return Err(Failure::new(Exit::Denied, format!("{}: {RECIPES_ONLY}", args.at)));
     }
+
     let started = Instant::now();
     let mut found = scan(&args.dir, &args.at, args.follow_links)?;
     let client = connect::open(
@@ -122,6 +123,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         connect::builder(globals, globals.timeout().max(CALL_TIMEOUT))?.reopen(),
     )
     .await?;
+
     let files = found.items.iter().filter(|item| !item.folder).count() as u64;
     let bytes: u64 = found.items.iter().map(|item| item.size).sum();
     let bar = bar(globals, bytes, "importing");
@@ -129,6 +131,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     bar.finish_and_clear();
     client.close().await;
     let done = done?;
+
     let total = files + found.bad.len() as u64;
     let mut troubles = found.bad;
     troubles.extend(done.failed);
@@ -138,6 +141,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     if troubles.len() > SHOWN_MAX {
         globals.output().remark(&format!("... and {} more", troubles.len() - SHOWN_MAX));
     }
+
     let seconds = started.elapsed().as_secs_f64();
     let summary = json!({
         "files": done.files,
@@ -159,6 +163,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             done.files, done.folders, done.bytes, done.in_parts, done.replaced, found.links, found.special, troubles.len()
         ))?;
     }
+
     if troubles.is_empty() {
         return Ok(());
     }
@@ -209,6 +214,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
     }
     let top = fs::canonicalize(dir)
         .map_err(|error| Failure::usage(format!("{}: {error}", dir.display())))?;
+
     let mut folders = vec![(dir.to_path_buf(), at.to_owned(), Vec::new())];
     while let Some((folder, znode, via)) = folders.pop() {
         let is_top = found.items.is_empty();
@@ -221,6 +227,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 size: 0,
             });
         }
+
         let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>)
         {
             Ok(entries) => entries,
@@ -237,6 +244,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
         if is_volume {
             entries.retain(|(name, _)| !name.as_encoded_bytes().starts_with(b".."));
         }
+
         let mut below = Vec::new();
         for (name, entry) in entries {
             let file = entry.path();
@@ -247,6 +255,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                     continue;
                 }
             };
+
             let mut via = via.clone();
             if meta.is_symlink() {
                 let target =
@@ -260,6 +269,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 via.push(target);
                 meta = behind;
             }
+
             if !meta.is_dir() && !meta.is_file() {
                 found.special += 1;
                 continue;
@@ -275,6 +285,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 ));
                 continue;
             }
+
             let path = path::join(&znode, name);
             if let Err(error) = path::validate(&path) {
                 found.bad.push(format!("{}: {error}", file.display()));
@@ -292,6 +303,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 });
             }
         }
+
         folders.extend(below.into_iter().rev());
     }
     Ok(found)
@@ -328,6 +340,7 @@ async fn import(
     if let Some(parent) = path::parent_of(&args.at).filter(|parent| *parent != "/") {
         client.ensure_path(parent).await?;
     }
+
     let mut waiting = items;
     while !waiting.is_empty() {
         let mut again = Vec::new();
@@ -336,6 +349,7 @@ async fn import(
         let mut cost = std::collections::BTreeMap::new();
         let mut flying = FuturesUnordered::new();
         let mut number = 0u64;
+
         loop {
             while flying.len() < FILES_AT_ONCE
                 && (bytes_in_flight < BYTES_AT_ONCE || flying.is_empty())
@@ -359,6 +373,7 @@ async fn import(
                     }
                 }
             }
+
             let Some((tag, stored, item)) = flying.next().await else { break };
             bytes_in_flight -= cost.remove(&tag).unwrap_or(0);
             match stored {
@@ -379,6 +394,7 @@ async fn import(
                 Err(trouble) => done.fail(&item, &trouble),
             }
         }
+
         // If every failure is a missing parent, another round can't help, because no parent is
         // being retried.
         let hope = again.iter().any(|(_, trouble)| !trouble.is_missing_parent());
@@ -390,6 +406,7 @@ async fn import(
                 done.fail(&item, &trouble);
             }
         }
+
         if !waiting.is_empty() {
             waiting.sort_by(|a, b| a.path.cmp(&b.path));
             tokio::time::sleep(ROUND_PAUSE).await;
@@ -468,6 +485,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         }
         return Ok(Stored { bytes: 0, in_parts: false, replaced: was_file });
     }
+
     let local = |error: io::Error| Failure::failed(format!("{}: {error}", file.display()));
     let small = if item.size <= parts::PART_BYTES as u64 {
         Some(fs::read(file).map_err(local)?)
@@ -482,6 +500,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         }
         return Ok(Stored { bytes, in_parts: false, replaced });
     }
+
     let manifest = measure(file).map_err(local)?;
     let open = File::open(file).map_err(local)?;
     let part = |number: u64| {
@@ -494,6 +513,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         open.read_exact_at(&mut data, from).map_err(local)?;
         Ok(Bytes::from(data))
     };
+
     let stored = async {
         parts::store(client, path, &manifest, part).await.map_err(|failure| Failure {
             text: format!("{}: {}", file.display(), failure.text),
@@ -506,6 +526,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         }
         put(client, item, manifest.bytes()).await
     };
+
     let replaced = match stored.await {
         Ok(replaced) => replaced,
         Err(trouble) => {
@@ -516,6 +537,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
             return Err(trouble);
         }
     };
+
     parts::sweep(client, path, Some(&manifest)).await?;
     Ok(Stored { bytes: manifest.size, in_parts: true, replaced })
 }

@@ -132,6 +132,7 @@ fn table(value: &Value) -> String {
                     }),
                 );
             }
+
             for (name, column) in first.keys().zip(0..) {
                 if !is_time(name)
                     && rows.iter().all(|row| row.get(name).is_some_and(Value::is_number))
@@ -143,6 +144,7 @@ fn table(value: &Value) -> String {
         }
         other => return cell(other),
     }
+
     // Removes the space that the table has before its first column.
     let trimmed = |line: String| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned();
     table.lines().map(trimmed).collect::<Vec<_>>().join("\n")

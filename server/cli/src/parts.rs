@@ -117,6 +117,7 @@ pub async fn store(
         Step::CreateIfAbsent(create)
     };
     client.multi(vec![empty(&hidden), empty(&place), empty(&folder)]).await?;
+
     let there: std::collections::BTreeSet<String> =
         client.children(&folder).await?.into_iter().collect();
     let missing = (0..manifest.count()).filter(|number| !there.contains(&format!("{number:08}")));
@@ -160,6 +161,7 @@ pub async fn fetch_into(
         size += node.bytes().len() as u64;
         sink(node.bytes())?;
     }
+
     let found = hex(&hash.finalize());
     if size != manifest.size || found != manifest.sha256 {
         return Err(Failure::failed(format!(
@@ -194,6 +196,7 @@ pub async fn sweep(client: &Client, path: &str, keep: Option<&Manifest>) -> Resu
     let place = place(path);
     let ignore_missing =
         |error: Error| if error.code() == Code::NoNode { Ok(()) } else { Err(error) };
+
     let Some(keep) = keep else {
         if client.exists(&place).await?.is_none() {
             return Ok(());
@@ -207,6 +210,7 @@ pub async fn sweep(client: &Client, path: &str, keep: Option<&Manifest>) -> Resu
             other => other,
         };
     };
+
     for name in client.children(&place).await? {
         if name != keep.folder() {
             client
@@ -243,6 +247,7 @@ pub async fn put(client: &Client, path: &str, data: Bytes) -> Result<Put, Error>
             Err(error) if error.code() == Code::NodeExists => {}
             Err(error) => return Err(error),
         }
+
         let replace = Step::Set { path: path.into(), data: Some(data.clone()), version: -1 };
         let childless = Compare::NumChildren(path.into(), 0);
         match client

@@ -86,6 +86,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Rm { path } => (path, QuotaLimits::default()),
     };
+
     let client = connect::writer(globals).await?;
     let set = client.set_quota(&path, limits).await;
     client.close().await;

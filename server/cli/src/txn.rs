@@ -47,6 +47,7 @@ pub async fn run(globals: &Globals, args: TxnArgs) -> Outcome {
             "there is nothing to do; name at least one step, for example 'set /a x'",
         ));
     }
+
     let client = connect::writer(globals).await?;
     let done = client.submit_write(Write::Txn { compare, then, or_else }).await;
     client.close().await;
@@ -54,6 +55,7 @@ pub async fn run(globals: &Globals, args: TxnArgs) -> Outcome {
         (Reply::Txn { succeeded, steps }, zxid) => (succeeded, steps, zxid),
         _ => return Err(Failure::failed("the server returned an answer of another kind")),
     };
+
     let steps: Vec<Value> = steps.iter().map(reply).collect();
     if globals.output().is_json() {
         globals
@@ -62,6 +64,7 @@ pub async fn run(globals: &Globals, args: TxnArgs) -> Outcome {
     } else {
         globals.output().show(&steps)?;
     }
+
     if succeeded {
         Ok(())
     } else {

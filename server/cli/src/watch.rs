@@ -56,6 +56,7 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
     let output = globals.output();
     // A client without a session can't lose it, so the watch continues however many nodes fail.
     let client = connect::reader(globals).await?;
+
     let mut watching = client.watch(&args.path);
     if args.recursive {
         watching = watching.recursive();
@@ -69,10 +70,12 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
     if args.acls {
         watching = watching.acl_events();
     }
+
     let mut watch = watching.await?;
     let after = args.from.map_or_else(|| watch.established(), |(zxid, _)| zxid);
     output
         .remark(&format!("watching {} for changes after zxid {after}; Ctrl-C ends it", args.path));
+
     let mut left = args.count;
     while left != Some(0) {
         let item = tokio::select! {
@@ -94,6 +97,7 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
             Some(Err(error)) => return Err(error.into()),
             None => return Err(Failure::failed("the watch has ended")),
         };
+
         let value = value.map(|(data, _)| data);
         if output.is_json() {
             let mut line = json!({
@@ -121,6 +125,7 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
                 text.unwrap_or_default()
             ))?;
         }
+
         left = left.map(|left| left - 1);
     }
     Ok(())

@@ -184,6 +184,7 @@ async fn ephemerals(client: &Client, top: String) -> Outcome<Vec<Value>> {
                 }
                 Err(error) => return Err(error.into()),
             };
+
             let path = path::join(&parent, &entry.name);
             let stat = entry.stat.unwrap_or_default();
             if stat.ephemeral_owner != SessionId::default() {
@@ -193,6 +194,7 @@ async fn ephemerals(client: &Client, top: String) -> Outcome<Vec<Value>> {
             }
         }
     }
+
     found.sort();
     Ok(found
         .into_iter()

@@ -143,6 +143,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             hosts.extend(LOCAL_HOSTS.map(String::from));
             hosts.sort();
             hosts.dedup();
+
             let peers = place.authority(PEER_CA)?;
             let clients = place.authority(CLIENT_CA)?;
             let made = [
@@ -155,6 +156,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                     clients.server(id, &hosts, valid(place.days)).map_err(Failure::usage),
                 ),
             ];
+
             let out = place.out();
             write(globals, out, made)?;
             globals.output().remark(&format!(
@@ -171,6 +173,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                     "--name is {name:?}, expected 1 to 64 bytes without a slash"
                 )));
             }
+
             let made = place
                 .authority(CLIENT_CA)?
                 .client(&name, valid(place.days))
@@ -207,6 +210,7 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
             .map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
         revoked.push((file, der, certificate.issuer));
     }
+
     let mut rows = Vec::new();
     for (ca, section) in [(CLIENT_CA, "tls.client"), (PEER_CA, "tls.peer")] {
         let signer = certificates(&place.dir.join(format!("{ca}.crt")))?.remove(0);
@@ -217,6 +221,7 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
         if own.is_empty() {
             continue;
         }
+
         let list = place.dir.join(format!("{ca}.crl"));
         let before = match fs::read_to_string(&list) {
             Ok(text) => Some(text),
@@ -226,6 +231,7 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
         let certificates: Vec<Vec<u8>> = own.iter().map(|(_, der, _)| der.clone()).collect();
         let text = place.authority(ca)?.revoked(before.as_deref(), &certificates);
         let text = text.map_err(|why| Failure::usage(format!("{}: {why}", list.display())))?;
+
         // Renamed into place, because nodes may read the list at any time.
         let fresh = list.with_extension("crl.new");
         let written = fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, &list));
@@ -236,6 +242,7 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
             list.display()
         ));
     }
+
     if let Some((file, _, issuer)) = revoked.first() {
         let text = format!(
             "{}: signed by {issuer}, which is no CA in {}",
@@ -309,12 +316,14 @@ fn write<const N: usize>(
         .mode(0o700)
         .create(dir)
         .map_err(|error| failed(dir, error))?;
+
     let mut files = Vec::new();
     for (name, issued) in made {
         let Issued { cert, key } = issued?;
         files.push((dir.join(format!("{name}.crt")), cert, 0o644));
         files.push((dir.join(format!("{name}.key")), key, 0o600));
     }
+
     if let Some((path, ..)) = files.iter().find(|(path, ..)| path.exists()) {
         let text = format!(
             "{} is there already, and is not overwritten; write elsewhere with --out",
@@ -322,6 +331,7 @@ fn write<const N: usize>(
         );
         return Err(Failure::new(Exit::Conflict, text));
     }
+
     for (path, text, mode) in &files {
         let mut file = OpenOptions::new()
             .write(true)
@@ -331,6 +341,7 @@ fn write<const N: usize>(
             .map_err(|error| failed(path, error))?;
         file.write_all(text.as_bytes()).map_err(|error| failed(path, error))?;
     }
+
     let rows: Vec<Value> =
         files.iter().map(|(path, ..)| json!({"written": path.display().to_string()})).collect();
     globals.output().show(&rows)

@@ -37,10 +37,12 @@ pub enum Commands {
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     let Commands::FromZoo { file } = command;
     let reading = read_zoo(&file)?;
+
     // Each value is checked as in `serve`. Contradictions between values are left to
     // `serve --check-config`.
     let layers = Layers { zoo: reading.settings.clone(), ..Layers::default() };
     let settings = layers.settings()?;
+
     let mut table = Table::new();
     for (name, ..) in &reading.settings {
         let (section, key) = name.split_once('.').expect("every key of the table has a section");
@@ -50,6 +52,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             .expect("made as a table")
             .insert(key.into(), settings[name].value.clone());
     }
+
     let output = globals.output();
     if output.is_json() {
         let mapped: Vec<_> = reading
@@ -59,12 +62,14 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             .collect();
         return output.show(&json!({"settings": mapped, "notes": reading.notes}));
     }
+
     for note in &reading.notes {
         output.remark(note);
     }
     let text =
         toml::to_string(&table).map_err(|error| Failure::failed(format!("no TOML: {error}")))?;
     output.line(text.trim_end())?;
+
     if let Err(error) = layers.load() {
         output.remark(&format!("Not ready to serve yet: {error}."));
     }

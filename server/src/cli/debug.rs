@@ -117,6 +117,7 @@ async fn collect(globals: &Globals) -> Outcome<Vec<(String, Outcome<Report>)>> {
     let Target { hosts, tls, .. } = context::target(globals)?;
     let connector = tls::connector(tls, Arc::new(Tcp))?;
     let credentials = credentials(globals)?;
+
     let mut waiting = hosts;
     let mut asked = BTreeSet::new();
     let mut reports = Vec::new();
@@ -124,6 +125,7 @@ async fn collect(globals: &Globals) -> Outcome<Vec<(String, Outcome<Report>)>> {
         if !asked.insert(host.clone()) {
             continue;
         }
+
         let report = async {
             let mut node =
                 admin::connect_as(&connector, &host, &credentials, globals.timeout()).await?;
@@ -138,11 +140,13 @@ async fn collect(globals: &Globals) -> Outcome<Vec<(String, Outcome<Report>)>> {
         });
         reports.push((host, report));
     }
+
     if reports.iter().all(|(_, report)| report.is_err())
         && let Some((_, Err(failure))) = reports.pop()
     {
         return Err(failure);
     }
+
     reports.sort_by(|(one, _), (other, _)| one.cmp(other));
     Ok(reports)
 }
@@ -162,6 +166,7 @@ fn write_archive(
         header.set_mtime(time);
         archive.append_data(&mut header, format!("quorate-debug/{name}"), text.as_bytes())
     };
+
     add("check.json".into(), &format!("{:#}\n", Value::from(findings)))?;
     for (host, report) in nodes {
         // Colons aren't allowed in the names of files on all systems.
@@ -174,6 +179,7 @@ fn write_archive(
                 continue;
             }
         };
+
         let setting = |setting: &v1::Setting| json!({"key": setting.key, "value": setting.value, "origin": setting.origin});
         let settings: Value = debug.settings.iter().map(setting).collect();
         add(format!("{folder}/status.json"), &format!("{status:#}\n"))?;
@@ -182,5 +188,6 @@ fn write_archive(
         add(format!("{folder}/warnings.ndjson"), &debug.warnings)?;
         add(format!("{folder}/metrics.txt"), &debug.metrics)?;
     }
+
     archive.into_inner()?.finish()?.flush()
 }

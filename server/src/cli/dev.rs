@@ -135,6 +135,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
     made.map_err(|error| {
         Failure::usage(format!("data directory {} cannot be made: {error}", dir.display()))
     })?;
+
     let dir = dir.canonicalize()?;
     let outcome = block_on(run_in(globals, &args, &dir));
     if temporary {
@@ -190,6 +191,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
             }
         }
     };
+
     dev.announce(globals, started.elapsed())?;
     // In the background, as with `quorate dev &`, the shell would stop this process when it reads
     // from the terminal.
@@ -200,6 +202,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
         println!("Here: kill N, restart N, pause N, resume N, leader, status, quit.");
         prompt();
     }
+
     loop {
         tokio::select! {
             () = stop.wait() => break,
@@ -217,6 +220,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
             },
         }
     }
+
     globals.output().remark("Draining; Ctrl-C again stops it at once.");
     dev.end(&mut stop, &mut endings, false).await;
     Ok(())
@@ -290,6 +294,8 @@ fn choose(globals: &Globals, args: &Args, dir: &Path) -> Outcome<Layout> {
         }
         Err(error) => return Err(Failure::usage(format!("{}: {error}", file.display()))),
     };
+
+    // A port that is taken gets a better message here than in the log of a node.
     for &port in layout.ports.iter().flatten() {
         if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
             let in_use = error.kind() == io::ErrorKind::AddrInUse;
@@ -360,6 +366,7 @@ impl Dev {
             let member = self.spawn(id)?;
             self.members.push(member);
         }
+
         let ended = async {
             match endings.recv().await {
                 Some((id, _, _)) => id,
@@ -382,6 +389,7 @@ impl Dev {
                 return Err(Failure::failed(format!("node {id} ended: {}; see {}", last_line(&log), log.display())));
             }
         }
+
         self.layout.initialised = true;
         save(&self.dir, &self.layout)
     }
@@ -408,6 +416,7 @@ impl Dev {
                 sleep(Duration::from_millis(20)).await;
             }
         }
+
         if !self.layout.initialised {
             let mut first =
                 admin::connect_to(&admin::plain(), &endpoints[0], READY_DEADLINE).await?;
@@ -420,6 +429,7 @@ impl Dev {
                 return Err(failure);
             }
         }
+
         for endpoint in &endpoints {
             let mut node = admin::connect_to(&admin::plain(), endpoint, short).await?;
             loop {
@@ -429,6 +439,7 @@ impl Dev {
                 }
             }
         }
+
         let recipes =
             quorate_client::admin::Admin::new(&endpoints.join(","))?.timeout(READY_DEADLINE);
         Ok(recipes.standard_recipes().await?)
@@ -438,6 +449,7 @@ impl Dev {
         let log = self.log(id);
         let out = File::options().create(true).append(true).open(&log);
         let out = out.map_err(|error| Failure::usage(format!("{}: {error}", log.display())))?;
+
         let mut command = Command::new(std::env::current_exe()?);
         command
             .arg("serve")
@@ -464,14 +476,17 @@ impl Dev {
             // A separate process group, because the terminal's Ctrl-C should only reach this
             // process, which then drains the nodes.
             .process_group(0);
+
         if self.layout.ports.len() > 1 {
             command.args(["--join", &self.addresses(1).join(",")]);
         }
+
         // The nodes share this directory, so that each recipe is compiled once and not once for
         // each node.
         if std::env::var_os(COMPILED_VARIABLE).is_none() {
             command.env(COMPILED_VARIABLE, self.dir.join("compiled"));
         }
+
         // Otherwise each node writes 192 MiB of zeros first, which is much of the time that a new
         // cluster needs.
         if self.is_temporary {
@@ -481,16 +496,19 @@ impl Dev {
                 std::env::var_os(RESERVE_VARIABLE).unwrap_or_else(|| "4MiB".into()),
             );
         }
+
         match &self.cache {
             Some(folder) => command.env(UserCache::VARIABLE, folder),
             None => command.env_remove(UserCache::VARIABLE),
         };
+
         let mut child = command
             .spawn()
             .map_err(|error| Failure::failed(format!("node {id} cannot be started: {error}")))?;
         let pid = child.id().ok_or_else(|| {
             Failure::failed(format!("node {id} exited at once; see {}", log.display()))
         })?;
+
         let (signals, mut requested) = mpsc::unbounded_channel();
         let ended = self.ended.clone();
         tokio::spawn(async move {
@@ -508,6 +526,7 @@ impl Dev {
             };
             let _ = ended.send((id, pid, status));
         });
+
         Ok(Member { id, pid: Some(pid), paused: false, signals })
     }
 
@@ -525,6 +544,7 @@ impl Dev {
             });
             return output.line(&line.to_string());
         }
+
         let mut text = format!(
             "{} node(s), ready in {:.1} s. Data and logs: {}\n\n",
             endpoints.len(),
@@ -539,6 +559,7 @@ impl Dev {
                 "  node {id}  clients {client}  zookeeper {zookeeper}  http://{http}  pid {pid}\n"
             );
         }
+
         text += &format!("\nWeb console: http://{}/\n", self.address(1, 2));
         text += "\nIn another terminal:\n\n";
         if let Some(folder) = folder_missing_in_path() {
@@ -579,6 +600,7 @@ impl Dev {
             .parse::<usize>()
             .ok()
             .filter(|id| (1..=self.members.len()).contains(id));
+
         match (command, known) {
             ("", _) => {}
             ("quit" | "exit" | "q", _) => return Ok(false),
@@ -647,6 +669,7 @@ impl Dev {
                 .ok()?;
                 admin.status(v1::StatusRequest {}).await.ok()
             };
+
             if let Some(status) = answer.await.map(tonic::Response::into_inner) {
                 if status.leader != 0 {
                     return Some(status);
@@ -671,10 +694,12 @@ impl Dev {
                 let _ = member.signals.send(Signal::CONT);
             }
         };
+
         signal_all(&self.members, if at_once { Signal::KILL } else { Signal::TERM });
         let mut deadline =
             Instant::now() + Duration::from_millis(DRAIN_MS) + Duration::from_secs(2);
         let mut killed = at_once;
+
         while self.members.iter().any(|member| member.pid.is_some()) {
             let ended = tokio::select! {
                 ended = timeout_at(deadline, endings.recv()) => ended.ok().flatten(),

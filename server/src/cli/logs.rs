@@ -37,6 +37,7 @@ use tracing_subscriber::{
 pub fn start(log: &Log) -> Outcome {
     let filter =
         log_filter::read(&log.level).map_err(|why| Failure::usage(format!("log.level: {why}")))?;
+
     let layer = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let limit = SiteLimit::default();
     // For `quorate debug bundle`.
@@ -51,6 +52,7 @@ pub fn start(log: &Log) -> Outcome {
         let has_colours = !is_plain && std::io::IsTerminal::is_terminal(&std::io::stderr());
         layer.with_ansi(has_colours).and_then(recent).with_filter(limit).boxed()
     };
+
     let started = tracing_subscriber::registry().with(filter).with(layer).try_init();
     started.map_err(|error| Failure::failed(format!("logging cannot be started: {error}")))
 }

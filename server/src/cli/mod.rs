@@ -272,6 +272,7 @@ fn options(output: Output) -> Outcome {
     if output.is_json() {
         return output.show(&keys);
     }
+
     let command = Cli::command();
     let mut text = String::from("Flags of every command:\n");
     for argument in command.get_arguments().filter(|argument| argument.is_global_set()) {
@@ -280,11 +281,13 @@ fn options(output: Output) -> Outcome {
             argument.get_short().map_or_else(|| "    ".into(), |short| format!("-{short}, "));
         text += &format!("  {short}--{long:<15} {help}\n");
     }
+
     text += "\nKeys of the configuration (file: [section] key; environment: QUORATE_SECTION__KEY; flag: --set KEY=VALUE):\n";
     for key in quorate_node::config::KEYS {
         let default = if key.default.is_empty() { "-" } else { key.default };
         text += &format!("  {:<26} {default:<18} {}\n", key.name, key.about);
     }
+
     output.line(text.trim_end())
 }
 

@@ -113,6 +113,7 @@ impl Args {
                 Some((name, text))
             }
         };
+
         let named = [
             ("node.data", "--data", self.data.clone()),
             ("cluster.join", "--join", self.join.clone()),
@@ -126,6 +127,7 @@ impl Args {
             .into_iter()
             .filter_map(|(key, flag, value)| Some((key.to_owned(), value?, flag.to_owned())))
             .collect();
+
         for pair in &self.set {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 Failure::usage(format!(
@@ -134,6 +136,7 @@ impl Args {
             })?;
             flags.push((key.into(), value.into(), format!("--set {key}")));
         }
+
         Ok(Layers { zoo, file, environment: environment.into_iter().collect(), flags })
     }
 
@@ -154,6 +157,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
     if let Some(folder) = args.config.as_deref().and_then(Path::parent) {
         config.tls.look_in(folder);
     }
+
     if args.check_config {
         for note in args.zoo()?.notes {
             globals.output().remark(&note);
@@ -161,6 +165,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
         Tls::load(&config.tls).map_err(|error| Failure::usage(error.to_string()))?;
         return show(globals, &layers.settings()?);
     }
+
     die_with_parent()?;
     logs::start(&config.log)?;
     for note in args.zoo()?.notes.into_iter().chain(descriptors::limit_connections(&mut config)) {
@@ -361,6 +366,7 @@ async fn become_ready(context: &NodeContext, creates: bool) -> Outcome {
             Failure::failed(text)
         })?;
     }
+
     if let Some(active) = context.active() {
         let mut leadership = active.handle.leadership();
         // Without a leader the node is running all the same, and reports what it lacks.

@@ -197,12 +197,14 @@ async fn save(globals: &Globals, file: &Path, force: bool) -> Outcome {
             .await
             .map_err(admin::refused)?
             .into_inner();
+
         let mut incoming = Incoming::new(destination);
         while let Some(chunk) = chunks.message().await.map_err(admin::refused)? {
             incoming.write_chunk(&bar, chunk.offset, chunk.total, &chunk.data)?;
         }
         incoming.finish(|part| Ok(offline::verify(part).map(drop)?))
     });
+
     let received = received.await;
     bar.finish_and_clear();
     match received? {
@@ -259,6 +261,7 @@ impl Incoming {
                 self.at
             )));
         }
+
         self.out.write(data)?;
         self.at += data.len() as u64;
         self.total = total;
@@ -277,6 +280,7 @@ impl Incoming {
                 self.at, self.total
             )));
         }
+
         let received = if matches!(self.out, Destination::File(..)) {
             Received::File
         } else {

@@ -88,6 +88,7 @@ fn panel_of(metric: &Metric, id: u64) -> Value {
         () if kind == "counter" => "ops",
         () => "none",
     };
+
     let targets = match kind.as_str() {
         "histogram" => [("0.5", "median"), ("0.99", "p99")]
             .map(|(quantile, part)| {
@@ -103,6 +104,7 @@ fn panel_of(metric: &Metric, id: u64) -> Value {
         }
         _ => vec![(format!("{name}{{{chosen}}}"), legend)],
     };
+
     let title = name.trim_start_matches("quorate_").trim_end_matches("_total").replace('_', " ");
     panel(id, "timeseries", &title, help, unit, &targets)
 }
@@ -111,6 +113,7 @@ fn panel_of(metric: &Metric, id: u64) -> Value {
 pub fn dashboard() -> Value {
     let mut ids = 1..;
     let mut next_id = || ids.next().unwrap_or_default();
+
     let of_overview = |(title, expression, legend, unit): &(&str, &str, &str, &str), id| {
         let kind = if legend.is_empty() { "stat" } else { "timeseries" };
         panel(id, kind, title, "", unit, &[((*expression).into(), (*legend).into())])
@@ -118,6 +121,7 @@ pub fn dashboard() -> Value {
     let mut panels: Vec<Value> =
         OVERVIEW.iter().map(|entry| of_overview(entry, next_id())).collect();
     let below = place(&mut panels, 0);
+
     let mut left = all_metrics();
     for ((title, beginnings), y) in ROWS.iter().zip(below..) {
         let is_in_row = |metric: &Metric| {
@@ -127,6 +131,7 @@ pub fn dashboard() -> Value {
         let (here, rest) = left.into_iter().partition(is_in_row);
         left = rest;
         let here: Vec<Metric> = here;
+
         let mut inside: Vec<Value> =
             here.iter().map(|metric| panel_of(metric, next_id())).collect();
         place(&mut inside, y + 1);
@@ -139,6 +144,7 @@ pub fn dashboard() -> Value {
             "panels": inside,
         }));
     }
+
     json!({
         "uid": "quorate",
         "title": "Quorate",

@@ -57,6 +57,7 @@ pub fn all_metrics() -> Vec<Metric> {
                 labels.into_iter().map(str::to_owned).collect();
         }
     }
+
     found.into_values().collect()
 }
 
@@ -72,6 +73,7 @@ fn page_with_every_metric() -> String {
     );
     meters.throttle(Bound::Connections);
     meters.refuse_connection(Code::AuthFailed);
+
     let numbers = Numbers {
         lag: vec![(2, 7)],
         peers: vec![(2, 0.25)],
@@ -83,6 +85,7 @@ fn page_with_every_metric() -> String {
         failing_recipes: vec![metrics::FailingRecipe::default()],
         ..Numbers::default()
     };
+
     metrics::to_text_format(&metrics::encode(Some(numbers), meters))
 }
 

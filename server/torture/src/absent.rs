@@ -37,6 +37,7 @@ pub struct Cost {
 pub async fn run(quorate: &Path, dir: &Path, rounds: u32, load: Duration) -> Result<Cost> {
     let mut failed = start(quorate, &dir.join("failed")).await?;
     let removed = start(quorate, &dir.join("removed")).await?;
+
     let leader = wait_until_healthy(&failed).await?;
     let down = (leader + 1) % NODES;
     let logged = |failed: &Cluster| -> Result<usize> {
@@ -48,8 +49,10 @@ pub async fn run(quorate: &Path, dir: &Path, rounds: u32, load: Duration) -> Res
     };
     let before = logged(&failed)?;
     failed.kill(down)?;
+
     let without = (wait_until_healthy(&removed).await? + 1) % NODES;
     remove(&removed, without).await?;
+
     let mut cost = Cost::default();
     let seconds = load.as_secs().to_string();
     for _ in 0..rounds {
@@ -62,6 +65,7 @@ pub async fn run(quorate: &Path, dir: &Path, rounds: u32, load: Duration) -> Res
             rates.push(bench(quorate, &hosts, &writes).await?.rate);
         }
     }
+
     cost.warnings = logged(&failed)? - before;
     Ok(cost)
 }

@@ -74,6 +74,7 @@ impl Cluster {
         let mut ports = free_ports(4 * count)?.into_iter();
         let mut address =
             || format!("127.0.0.1:{}", ports.next().expect("as many ports as addresses"));
+
         let mut nodes = Vec::new();
         for (number, &fault) in (1..=count).zip(faults) {
             let data = dir.join(format!("node-{number}"));
@@ -98,6 +99,7 @@ impl Cluster {
                 process: None,
             });
         }
+
         let mut cluster = Self { quorate: quorate.to_path_buf(), nodes, environment };
         cluster.restart_killed()?;
         cluster.init(patience).await?;
@@ -124,6 +126,7 @@ impl Cluster {
             if output.status.success() {
                 return Ok(());
             }
+
             self.check_alive()?;
             if Instant::now() > deadline {
                 bail!("`cluster init` failed: {}", String::from_utf8_lossy(&output.stderr).trim());
@@ -247,6 +250,7 @@ impl Cluster {
             serve
                 .env("QUORATE_LISTEN__HTTP", &node.http)
                 .env("QUORATE_LISTEN__ZOOKEEPER", &node.zookeeper);
+
             node.process = Some(
                 serve
                     .spawn()

@@ -76,21 +76,25 @@ pub async fn leader(
             (1..NODES).map(|step| host(&cluster, (leader + step) % NODES)).collect();
         let (stop, writer) = write(&format!("quorate://{}", hosts.join(","))).await?;
         sleep(CALM).await;
+
         match fault {
             Fault::Killed => cluster.kill(leader)?,
             Fault::Silent => cluster.pause(leader)?,
         }
         let at = Instant::now();
+
         // Wait until the cluster accepts writes again, and a little longer.
         wait_for(async || Ok(other_leader(&cluster, leader).await))
             .await
             .context("no other node leads")?;
         sleep(2 * CALM).await;
+
         let _ = stop.send(true);
         let acked = timeout(PATIENCE, writer).await.context("the client does not finish")???;
         let gap = longest_gap(&acked, at).context("nothing was acknowledged after the fault")?;
         println!("   round {round}: {} ms, {} writes", gap.as_millis(), acked.len());
         gaps.push(gap);
+
         match fault {
             Fault::Killed => cluster.restart_killed()?,
             Fault::Silent => cluster.resume(leader)?,
@@ -164,11 +168,13 @@ pub async fn large(
                 .await?,
         );
     }
+
     sleep(wait).await;
     let mut memory = Vec::new();
     for node in 0..NODES {
         memory.push(memory_of(cluster.pid(node).context("a node is not there")?)?);
     }
+
     let mut restarts = Vec::new();
     for round in 1..=rounds {
         let node = (wait_until_healthy(&cluster).await? + 1) % NODES;
@@ -190,6 +196,7 @@ pub async fn large(
         println!("   round {round}: {} ms", begun.elapsed().as_millis());
         restarts.push(begun.elapsed());
     }
+
     wait_until_healthy(&cluster).await?;
     let snapshots = snapshots(&cluster)?;
     let term = term(&cluster).await?;
@@ -303,6 +310,7 @@ pub(crate) async fn wait_until_healthy(cluster: &Cluster) -> Result<usize> {
             {
                 return Ok(None);
             }
+
             let leader = status.members.iter().find(|member| member.id == status.leader);
             leaders.push(leader.and_then(|leader| {
                 (0..NODES).find(|at| host(cluster, *at) == leader.client_address)

@@ -94,6 +94,7 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
             );
         }
     }
+
     let mut seen: BTreeMap<(u32, u64), &str> = BTreeMap::new();
     for (path, client, number) in &found.created {
         if let Some(before) = seen.insert((*client, *number), path) {
@@ -117,6 +118,7 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
             ),
         }
     }
+
     for tally in tallies {
         for (number, path) in &tally.created {
             ensure!(

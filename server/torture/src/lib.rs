@@ -72,6 +72,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
         "clients: {} given, two at least: one increments, one creates",
         settings.clients
     );
+
     let mut random = Random::new(settings.seed);
     let mut cluster = Cluster::start(&settings.quorate, &settings.dir).await?;
     load::prepare(&connect(&cluster.target()).await?).await?;
@@ -95,6 +96,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
         wait_for_writes(&progress, 1 + random.below(400), &mut tasks)
             .await
             .with_context(|| format!("before kill {round}"))?;
+
         report.rounds += 1;
         if random.below(4) == 0 {
             cluster.kill_all()?;
@@ -116,6 +118,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
         }
         cluster.check_alive()?;
     }
+
     progress.stop();
     let mut tallies = Vec::new();
     let all_done = async {
@@ -127,6 +130,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
     timeout(STALL, all_done).await.context("the clients did not finish with all nodes up")??;
     tallies.sort_by_key(|tally: &Tally| tally.client);
     tallies.iter().for_each(|tally| report.add(tally));
+
     for node in 0..NODES {
         let client = connect(&cluster.endpoint(node)).await?;
         let found = load::read_all(&client)

@@ -161,6 +161,7 @@ async fn increment(
                 sleep(PAUSE).await;
                 continue;
             };
+
             let mut counter =
                 Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?;
             let mine = counter.share(tally.client);
@@ -173,6 +174,7 @@ async fn increment(
                 mine == expected,
                 "{path} shows {mine} increments of mine, {expected} took place: lost, doubled or stale"
             );
+
             *counter.shares.entry(tally.client).or_default() += 1;
             match client.set(&path, counter.encode()).version(node.stat.version).await {
                 Ok(stat) => {
@@ -197,6 +199,7 @@ async fn increment(
                 }
             }
         }
+
         tally.increments[at] += 1;
         progress.acknowledged();
     }
@@ -239,6 +242,7 @@ pub(crate) async fn read_all(client: &Client) -> Result<Found> {
             .counters
             .push(Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?);
     }
+
     let mut children = client.children(CREATED).with_data().stream();
     while let Some(child) = children.next().await {
         let child = child?;

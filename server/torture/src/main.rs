@@ -112,6 +112,7 @@ fn measure(
     let dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+
     if let Some(gap) = gap {
         let (fault, what) = match gap {
             Gap::Killed => (gaps::Fault::Killed, "leader killed"),
@@ -119,6 +120,7 @@ fn measure(
         };
         print_durations(what, runtime.block_on(gaps::leader(quorate, dir.path(), fault, rounds))?);
     }
+
     if absent {
         let Cost { failed, removed, warnings } =
             runtime.block_on(absent::run(quorate, dir.path(), rounds, load))?;
@@ -134,6 +136,7 @@ fn measure(
             "median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings since"
         );
     }
+
     if let Some(count) = large {
         let seen = runtime.block_on(gaps::large(quorate, dir.path(), count, REST, load, rounds))?;
         for (tenth, load) in (1..).zip(&seen.filling) {
@@ -224,6 +227,7 @@ fn main() -> Result<ExitCode> {
         partitions,
         load,
     } = Args::parse();
+
     if let Some(members) = members {
         return measure_members(&quorate, members, partitions, rounds).map(|()| ExitCode::SUCCESS);
     }
@@ -239,6 +243,7 @@ fn main() -> Result<ExitCode> {
     if let Some(nth) = fsync_error {
         return disk(async |dir| strace::run_error(&quorate, dir, nth).await);
     }
+
     let seed = seed.unwrap_or_else(|| {
         SystemTime::now()
             .duration_since(SystemTime::UNIX_EPOCH)
@@ -247,6 +252,7 @@ fn main() -> Result<ExitCode> {
     let mut dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
     println!("seed {seed}, {rounds} rounds, {clients} clients");
     let settings = Settings { quorate, dir: dir.path().to_path_buf(), rounds, clients, seed };
+
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let ran = if recipes {
@@ -256,6 +262,7 @@ fn main() -> Result<ExitCode> {
     } else {
         runtime.block_on(run(&settings)).map(|report| show(&report))
     };
+
     match ran {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(found) => {

@@ -73,11 +73,13 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
         .operation_timeout(PATIENCE)
         .connect(&cluster.target())
         .await?;
+
     let group = client.assignment(GROUP);
     let settings =
         ResourceSettings { partitions: Some(partitions), replicas: Some(3), ..Default::default() };
     group.create(RESOURCE, &settings).await?;
     let mut table = group.table().await?;
+
     for node in 0..NODES {
         // The long timeout is needed because each node compiles the recipe first.
         let client = Client::builder()
@@ -87,10 +89,12 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
             .await?;
         client.query("assignment", "groups", "{}").local().await?;
     }
+
     let mut processes = Vec::new();
     for process in 0..PROCESSES {
         processes.push(start_members(&cluster, process, members / PROCESSES).await?);
     }
+
     let begun = Instant::now();
     for process in &mut processes {
         process.stdin.as_mut().context("piped")?.write_all(b"join\n").await?;
@@ -118,6 +122,7 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
         wait_for(&mut table, is_even).await.context("the load is not even")?;
         anyhow::Ok((owned, ended.elapsed()))
     };
+
     let (around, loss) = tokio::join!(bench(quorate, &hosts, &WRITES), loss);
     let (owned, even) = loss?;
     Ok(Settled { joined, shared, plans, owned, even, writes: [calm, around?] })

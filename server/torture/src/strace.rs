@@ -114,12 +114,14 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
     let faults = [Some(Fault::Delay(delay)), Some(Fault::Delay(delay)), None];
     let cluster =
         Cluster::start_with(quorate, dir, NODES, &faults, PATIENCE, &WITHOUT_RECIPES).await?;
+
     let builder = Client::builder()
         .never_reopen()
         .operation_timeout(PATIENCE)
         .timeout(Duration::from_secs(60));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
+
     let mut quickest = Duration::MAX;
     for number in 0..writes {
         let sent = Instant::now();
@@ -132,6 +134,7 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
         quickest = quickest.min(took);
     }
     client.close().await;
+
     let injected = count(&cluster.seen(0), faults[0])? + count(&cluster.seen(1), faults[1])?;
     ensure!(
         injected >= writes as usize,
@@ -150,12 +153,14 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
         nth >= 20,
         "--fsync-error {nth}: 20 at least, since a node syncs some times before it takes a write"
     );
+
     let fault = Fault::Error(nth);
     let mut cluster =
         Cluster::start_with(quorate, dir, 1, &[Some(fault)], PATIENCE, &WITHOUT_RECIPES).await?;
     let builder = Client::builder().never_reopen().operation_timeout(Duration::from_secs(5));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
+
     let mut acked = 0;
     let mut sent = 0;
     let mut quickest = Duration::MAX;
@@ -187,6 +192,7 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
                 .context("a write failed, but the node goes on")??;
         }
     };
+
     drop(client);
     ensure!(!status.success(), "the node exited without an error: {status}");
     let injected = count(&cluster.seen(0), Some(fault))?;
@@ -196,6 +202,7 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
         (acked as usize) < synced,
         "{acked} writes were acknowledged with {synced} successful syncs before the failure"
     );
+
     cluster.clear_faults();
     cluster.restart_killed()?;
     let client = Client::builder()

@@ -65,6 +65,7 @@ pub async fn run(
     admin.standard_recipes().await?;
     let old_level = admin.status().await?.feature_level;
     load::prepare(&Client::connect(&cluster.target()).await?).await?;
+
     let progress = Arc::new(Progress::default());
     let mut tasks = JoinSet::new();
     for id in 0..CLIENTS {
@@ -72,6 +73,7 @@ pub async fn run(
         let client = client.connect_lazy(&cluster.target())?;
         tasks.spawn(load::run(id, client, progress.clone(), Random::new(u64::from(id + 1))));
     }
+
     check(&cluster, 0).await?;
     for (node, binary) in
         [(0, &settings.new), (0, &settings.old), (0, &settings.new), (1, &settings.new)]
@@ -80,12 +82,15 @@ pub async fn run(
         write(&progress).await?;
         check(&cluster, if binary == &settings.new { node + 1 } else { 0 }).await?;
     }
+
     replace(&mut cluster, 2, &settings.new).await?;
     wait_for_level(&admin, old_level + 1).await?;
     write(&progress).await?;
     check(&cluster, NODES).await?;
+
     refuses_old_version(&mut cluster, settings).await?;
     write(&progress).await?;
+
     progress.stop();
     let mut tallies = Vec::new();
     while let Some(done) =
@@ -93,6 +98,7 @@ pub async fn run(
     {
         tallies.push(done??);
     }
+
     for node in 0..NODES {
         let found = load::read_all(&Client::connect(&cluster.endpoint(node)).await?).await?;
         ledger::check(&tallies, &found).with_context(|| format!("node {}", node + 1))?;
@@ -110,6 +116,7 @@ async fn replace(cluster: &mut Cluster, node: usize, binary: &Path) -> Result<()
     stop(cluster, node).await.with_context(step)?;
     cluster.set_binary(node, binary);
     cluster.restart_killed()?;
+
     let deadline = Instant::now() + PATIENCE;
     loop {
         cluster.check_alive().with_context(step)?;

@@ -50,6 +50,7 @@ impl Genuine {
                 data.display()
             ),
         )?;
+
         let log = std::fs::File::create(home.path().join("log"))?;
         let mut java = tools.java(None);
         java.args(["-Dzookeeper.forceSync=no", "-Dznode.container.checkIntervalMs=500"]);
@@ -58,6 +59,7 @@ impl Genuine {
         java.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = java.spawn().context("cannot start java")?;
         let mut server = Self { child, address, home };
+
         let deadline = Instant::now() + PATIENCE;
         // While it starts, it may never answer a request: hence the short timeout of each.
         while !request(address, "srvr", Duration::from_secs(2))

@@ -386,6 +386,7 @@ impl Pair {
         let mut messages = Vec::new();
         let count = self.links.len();
         let last = self.last;
+
         for conn in (0..count).map(|at| (first + at) % count) {
             if self.links[conn].closed || self.links[conn].session.is_none() {
                 continue;
@@ -406,6 +407,7 @@ impl Pair {
                 messages = received;
             }
         }
+
         self.last = last;
         messages
     }
@@ -513,6 +515,7 @@ impl Pair {
                 self.links[conn].open = open;
             }
         }
+
         if self.unordered {
             for messages in &mut both {
                 for run in messages.chunk_by_mut(|a, b| a.what == "event" && b.what == "event") {
@@ -526,6 +529,7 @@ impl Pair {
                 }
             }
         }
+
         let [left, right] = both;
         self.compare(conn, &left, &right);
         if left.last().is_some_and(Message::is_closed) {
@@ -544,6 +548,7 @@ impl Pair {
         {
             return self.connected(conn, side, &frame);
         }
+
         let mut get = Get(&frame);
         let (Some(xid), Some(zxid), Some(err)) = (get.int(), get.long(), get.int()) else {
             return Message {
@@ -551,12 +556,14 @@ impl Pair {
                 fields: vec![("bytes".into(), Value::Data(Some(frame)))],
             };
         };
+
         let seen = &mut self.links[conn].seen[side];
         *seen = (*seen).max(zxid);
         let at = open.iter().position(|open| open.xid == xid);
         let change = at.map_or(xid == -1, |at| err == 0 && open[at].writes);
         let header = if change { Value::Zxid(zxid) } else { Value::Position(zxid) };
         let mut values = vec![("zxid".into(), header), ("err".into(), Value::Int(err.into()))];
+
         if xid == -1 && at.is_none() {
             let mut event = || {
                 Some([
@@ -571,10 +578,12 @@ impl Pair {
             }
             return Message { what: "event".into(), fields: values };
         }
+
         if xid == -2 && at.is_none() {
             values.push(("body".into(), Value::Data(Some(get.0.to_vec()))));
             return Message { what: "ping".into(), fields: values };
         }
+
         let Some(Open { shape, description, .. }) = at.and_then(|at| open.remove(at)) else {
             values.push(("xid".into(), Value::Int(xid.into())));
             values.push(("body".into(), Value::Data(Some(get.0.to_vec()))));
@@ -599,6 +608,7 @@ impl Pair {
                 fields: vec![("bytes".into(), Value::Data(Some(frame.to_vec())))],
             };
         };
+
         let zeros = password.iter().all(|byte| *byte == 0);
         let values = vec![
             ("protocol".into(), Value::Int(protocol.into())),
@@ -608,6 +618,7 @@ impl Pair {
             ("password zeros".into(), Value::Int(zeros.into())),
             ("rest".into(), Value::Data(Some(get.0.to_vec()))),
         ];
+
         let link = &mut self.links[conn];
         let session = link
             .session
@@ -657,6 +668,7 @@ impl Pair {
                 pair.transcript()
             )
         };
+
         if left.len() != right.len() {
             differ("not the same number of replies", self);
         }

@@ -130,6 +130,7 @@ fn read_shape(shape: Shape, get: &mut Get<'_>, prefix: &str, into: &mut Vec<Fiel
             if done != 0 {
                 break;
             }
+
             let shape = match kind {
                 1 => Shape::Path,
                 15 => Shape::PathStat,

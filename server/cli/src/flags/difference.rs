@@ -42,6 +42,7 @@ pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
             vec![Difference { name: "document".into(), old: text(old), new: text(new) }]
         };
     };
+
     let old_flags = flags(&old_root);
     let new_flags = flags(&new_root);
     let names = changed_flags(old, new).into_iter();
@@ -52,6 +53,7 @@ pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
             name,
         })
         .collect();
+
     let part = |name: String, old: Option<&Value>, new: Option<&Value>| {
         (old != new).then(|| Difference { name, old: old.cloned(), new: new.cloned() })
     };
@@ -106,6 +108,7 @@ impl Difference {
         };
         let old = lines(&self.old);
         let new = lines(&self.new);
+
         let mut text = format!("{}: {}\n", printable::line(&self.name), self.kind());
         let difference = TextDiff::from_lines(&old, &new);
         for (index, group) in difference.grouped_ops(CONTEXT_LINES).iter().enumerate() {

@@ -32,6 +32,7 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
             ))
         })?,
     };
+
     let (place, document, flag) = match (file, &names[..]) {
         (Some(file), [flag]) => {
             let document = read_file(&file)?;
@@ -46,6 +47,7 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
                     "for `flags eval`, --context is what the rules know of the user; {next}"
                 )));
             }
+
             let globals = Globals { context: None, ..globals.clone() };
             let name = arguments::set_name(set).map_err(Failure::usage)?;
             let set = Set { client: connect::reader(&globals).await?, name };
@@ -57,10 +59,12 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
             return Err(Failure::usage("give the flag set and the flag, or a file with --file"));
         }
     };
+
     let flags = FlagSet::parse(&document).map_err(|problem| invalid(&place, &[problem]))?;
     if !flags.names().any(|name| name == flag) {
         return Err(unknown_flag(&place, &flags, flag));
     }
+
     let now =
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let result = flags
@@ -68,6 +72,7 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
         .map_err(|error| Failure::failed(printable::line(&error.to_string())))?;
     let decision = flags.explain(flag, &context, now);
     let (pointer, rule) = decision.map(|decision| (decision.pointer, decision.rule)).unzip();
+
     if output.is_json() {
         return output.show(&json!({
             "flag": flag,
@@ -78,6 +83,7 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
             "pointer": pointer,
         }));
     }
+
     // As JSON, so that the text "true" doesn't look like the value true.
     let text = |value: &Value| cell(&value.to_string());
     output.show(&json!({

@@ -151,6 +151,7 @@ impl Set {
                 self.client.exists(path).await?;
             }
         }
+
         let [document, schema, versions] =
             <[_; 3]>::try_from(answers).map_err(|_| other_answer())?;
         let (mut entries, more) = match present(versions)? {
@@ -171,6 +172,7 @@ impl Set {
             more = page.more;
             entries.extend(page.entries);
         }
+
         let versions = entries.iter().map(|entry| self.version(entry)).collect::<Outcome<_>>()?;
         Ok(State { document: node(document)?, schema: node(schema)?, versions })
     }
@@ -228,6 +230,7 @@ impl Set {
         if state.versions.is_empty() {
             self.create_history().await?;
         }
+
         let mut added = Vec::new();
         if let Some(node) = state.unrecorded_document() {
             let record = Record {
@@ -252,6 +255,7 @@ impl Set {
             Some(_) => step::set(self.path(), document.clone()),
             None => step::create(self.path(), document.clone()),
         });
+
         let mut number = state.newest().map_or(0, |newest| newest.number);
         for record in &added {
             number += 1;
@@ -261,12 +265,14 @@ impl Set {
             txn = txn.when(Compare::Exists(self.document_path(&record.sha256)));
             txn = txn.then(step::create(self.version_path(number), json));
         }
+
         let excess = (state.versions.len() + added.len()).saturating_sub(keep);
         let (removed, remaining) =
             state.versions.split_at(excess.min(state.versions.len()).min(REMOVED_AT_ONCE));
         for version in removed {
             txn = txn.then(step::delete(self.version_path(version.number)));
         }
+
         let done = txn.commit().await?;
         if !done.succeeded {
             return Ok(Commit::Outdated);
@@ -335,6 +341,7 @@ impl Set {
             .take(REMOVED_AT_ONCE)
             .map(|name| step::delete(self.document_path(name)))
             .collect();
+
         if unused.is_empty() {
             return Ok(());
         }

@@ -51,6 +51,7 @@ pub(super) async fn explained<T>(
     let (Ok(admin), Ok(target)) = (access::admin(globals), context::target(globals)) else {
         return Err(failure);
     };
+
     let namespace = target.namespace.trim_end_matches('/');
     let mut missing = Vec::new();
     for path in [set.path(), set.history("")] {
@@ -64,9 +65,11 @@ pub(super) async fn explained<T>(
             }
         }
     }
+
     if missing.is_empty() {
         return Err(failure);
     }
+
     let grants: Vec<String> = missing.iter().map(Grant::to_string).collect();
     let grants = format!("these grants for {}: {}", set.name, grants.join(", "));
     let Grant { permission, path } = &missing[0];

@@ -66,6 +66,7 @@ async fn publish_with(
     {
         return Err(newer_version_error(name, Some(expected), &state));
     }
+
     let (document, message, rollback_to) = match source {
         Source::File(document) => (document, entry.message, None),
         Source::Version(_) if !state.exists() => return Err(unknown_set(set).await),
@@ -81,6 +82,7 @@ async fn publish_with(
             (document, message, Some(number))
         }
     };
+
     let current = state.document.as_ref().map(|node| node.bytes());
     if current == Some(&document) {
         if output.is_json() {
@@ -88,10 +90,12 @@ async fn publish_with(
         }
         return output.line(&format!("{name} has this document already; nothing was written"));
     }
+
     let changed = changed_flags(current.unwrap_or_default(), &document);
     let who = Some(current_identity(&set.client).await?);
     let record =
         Record { who, message, sha256: history::sha256(&document), rollback_to, changed_ms: None };
+
     for attempt in 0..ATTEMPTS {
         if state.written_at() != read_at {
             return Err(newer_version_error(name, read_version, &state));
@@ -111,6 +115,7 @@ async fn publish_with(
             Commit::Outdated => state = set.state().await?,
         }
     }
+
     let text = format!(
         "{name} was not changed: its schema or its history changed {ATTEMPTS} times meanwhile; try again"
     );
@@ -129,6 +134,7 @@ fn newer_version_error(name: &str, version: Option<u32>, now: &State) -> Failure
         }
         _ => "it was changed without `quorate flags`".into(),
     };
+
     let look = match version {
         Some(version) if now.versions.iter().any(|stored| stored.number == version) => {
             format!("diff {name} {version}")
@@ -149,6 +155,7 @@ fn check_schema(name: &str, state: &State, document: &[u8]) -> Outcome {
             "the schema of {name} can't be used: {why}; replace it with `quorate flags schema {name} FILE`"
         ))
     })?;
+
     let document =
         serde_json::from_slice(document).map_err(|error| Failure::usage(error.to_string()))?;
     match schema::problems(&schema, &document) {
@@ -185,6 +192,7 @@ pub(super) async fn schema(
         let stored = state.schema.ok_or_else(|| no_schema(&set.name))?;
         return print_document(output, stored.bytes());
     };
+
     let set = Set { client: connect::writer(globals).await?, name };
     let done = change_schema(output, &set, change).await;
     let done = explained(globals, &set, &[Permission::Read, Permission::Write], done).await;
@@ -201,8 +209,10 @@ async fn change_schema(output: Output, set: &Set, schema: Option<Bytes>) -> Outc
             done => Ok(done?),
         };
     };
+
     set.create_history().await?;
     parts::put(&set.client, &path, schema).await?;
+
     let state = set.state().await?;
     if let Some(document) = &state.document
         && let Err(failure) = check_schema(name, &state, document.bytes())

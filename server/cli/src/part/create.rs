@@ -147,6 +147,7 @@ impl Settings {
             Some(text) => Some(Payload::bytes(text.as_bytes())),
             None => None,
         };
+
         Ok(ResourceSettings {
             partitions,
             replicas: self.replicas,
@@ -181,6 +182,7 @@ pub(super) async fn create(globals: &Globals, args: Create) -> Outcome {
     let settings = settings.read(Some(partitions))?;
     let name = target.name.clone();
     let resource = name.resource.as_deref().unwrap_or(&name.group);
+
     write(globals, &target.instance, &name.group, async |assignment| {
         assignment.create(resource, &settings).await?;
         if let Some(settings) = group.read() {
@@ -189,6 +191,7 @@ pub(super) async fn create(globals: &Globals, args: Create) -> Outcome {
         Ok(())
     })
     .await?;
+
     let next = format!("members join with `quorate part join {} --id NAME -- COMMAND`", name.group);
     globals
         .output()
@@ -206,6 +209,7 @@ pub(super) async fn configure(globals: &Globals, args: Configure) -> Outcome {
             "no setting is given; `quorate part configure --help` lists them",
         ));
     }
+
     write(globals, &target.instance, &target.name.group, async |assignment| {
         if of_resource {
             assignment.configure(&target.find_resource(assignment).await?, &settings).await?;
@@ -258,6 +262,7 @@ pub(super) async fn delete(globals: &Globals, args: Delete) -> Outcome {
         if let Some(resource) = &target.name.resource {
             return Ok(assignment.delete(resource).await?);
         }
+
         let resources = assignment.info().await?.resources;
         if resources.len() > 1 && !all {
             let names = resources.join(", ");

@@ -95,12 +95,14 @@ struct Joined {
 pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
     let Join { target, id, meta, grace, takeover, confirm, drain, ttl, command } = args;
     let mut signals = Signals::install()?;
+
     let client = async {
         let builder =
             connect::builder(globals, globals.timeout().max(TIMEOUT_DEFAULT))?.timeout(ttl);
         Ok(builder.connect(&context::endpoints(globals)?).await?)
     };
     let client: Client = unless_stopped(&mut signals, client).await?;
+
     let assignment = target.group(&client);
     let joining = async {
         let mut joining = assignment.member(&id);
@@ -119,6 +121,7 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
         membership.table().refresh().await?;
         Ok(membership)
     };
+
     let membership = match unless_stopped(&mut signals, joining).await {
         Ok(membership) => membership,
         Err(failure) => {
@@ -126,6 +129,7 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
             return Err(failure);
         }
     };
+
     let text = format!("{id} joined {}  token {}", assignment.group(), membership.guard().token());
     globals.output().remark(&text);
     let stays = grace.is_some();
@@ -164,6 +168,7 @@ impl Joined {
         let output = self.globals.output();
         let mut exchange = Exchange::new(output, confirm, tokio::io::stdout(), lines, through);
         output.remark("It is a member until this is interrupted (Ctrl-C).");
+
         let assignment = self.assignment.clone();
         let id = self.membership.id().to_owned();
         let mut stop_requested = false;
@@ -187,6 +192,7 @@ impl Joined {
                 }
             }
         }
+
         let loss = self.membership.guard().loss();
         self.end().await;
         match loss {
@@ -208,6 +214,7 @@ impl Joined {
             ("QUORATE_GROUP", assignment.group().to_owned()),
             ("QUORATE_MEMBER", id.clone()),
         ];
+
         let (mut process, orders, lines) =
             match Process::start(output, command, &variables, &certainty).await {
                 Ok(Started::Running(process, orders, lines)) => (process, orders, lines),
@@ -220,6 +227,7 @@ impl Joined {
                     return Err(failure);
                 }
             };
+
         let mut exchange =
             Exchange::new(output, confirm, orders, Some(lines), Some(tokio::io::stdout()));
         let lost = self.membership.guard().ended();
@@ -262,6 +270,7 @@ impl Joined {
                 }
             }
         };
+
         self.end().await;
         exchange.finish().await;
         code

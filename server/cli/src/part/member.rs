@@ -42,6 +42,7 @@ impl FromStr for MemberSettings {
             }
             return Ok(settings);
         }
+
         let mut fields: Vec<(&str, String)> = Vec::new();
         for piece in text.split(',').filter(|piece| !piece.is_empty()) {
             match (piece.split_once('='), fields.last_mut()) {
@@ -55,6 +56,7 @@ impl FromStr for MemberSettings {
                 }
             }
         }
+
         for (key, value) in fields {
             settings.set(key, value.into())?;
         }
@@ -138,24 +140,28 @@ impl MemberSettings {
             capacity: [u64::MAX; DIMENSIONS_MAX],
             ..Seat::default()
         };
+
         for (place, zone) in seat.zones.iter_mut().zip([&self.region, &self.zone, &self.rack]) {
             if let Some(zone) = zone {
                 *place = u16::try_from(index_or_insert(&mut group.zones, zone) + 1)
                     .map_err(|_| "too many zones")?;
             }
         }
+
         for tag in &self.tags {
             let bit = 1_u64.checked_shl(
                 u32::try_from(index_or_insert(&mut group.tags, tag)).unwrap_or(u32::MAX),
             );
             seat.tags |= bit.ok_or("a group has 64 tags at most")?;
         }
+
         for (dimension, limit) in &self.limits {
             let place = seat.capacity.get_mut(index_or_insert(&mut group.dimensions, dimension));
             *place.ok_or_else(|| {
                 format!("a group has {DIMENSIONS_MAX} dimensions at most, load included")
             })? = *limit;
         }
+
         Ok(seat)
     }
 }

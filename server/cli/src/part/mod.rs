@@ -228,6 +228,7 @@ impl Target {
         if known.contains(name) {
             return Ok(name.clone());
         }
+
         match (&self.name.resource, known) {
             (None, [only]) => Ok(only.clone()),
             (_, []) => Err(not_found(format!(
@@ -285,6 +286,7 @@ fn show_rows(output: Output, mut rows: Vec<Value>) -> Outcome {
             Some(Value::Array(items)) => items.is_empty(),
             Some(_) => false,
         };
+
         // The first column is the name of the row. Numbers in it are converted to text, so that
         // they are aligned like names.
         for name in rows.iter_mut().filter_map(|row| row.as_object_mut()?.values_mut().next()) {
@@ -292,6 +294,7 @@ fn show_rows(output: Output, mut rows: Vec<Value>) -> Outcome {
                 *name = name.to_string().into();
             }
         }
+
         let names = rows.first().and_then(Value::as_object).into_iter().flat_map(|row| row.keys());
         let names = names.filter(|name| !ALWAYS_SHOWN.contains(&name.as_str()));
         let unused = names.filter(|name| rows.iter().all(|row| empty(row.get(name.as_str()))));
@@ -301,6 +304,7 @@ fn show_rows(output: Output, mut rows: Vec<Value>) -> Outcome {
                 .for_each(|row| drop(row.shift_remove(&name)));
         }
     }
+
     output.show(&rows)
 }
 

@@ -95,6 +95,7 @@ pub(super) async fn drain(globals: &Globals, args: Drain) -> Outcome {
         Ok(done?)
     })
     .await?;
+
     if !wait {
         if !undo {
             globals.output().remark(&format!(
@@ -103,6 +104,7 @@ pub(super) async fn drain(globals: &Globals, args: Drain) -> Outcome {
         }
         return Ok(());
     }
+
     let client = connect::reader(globals).await?;
     let assignment = target.group(&client);
     let drained = wait_until_drained(&assignment, &member);
@@ -140,6 +142,7 @@ pub(super) async fn maintenance(globals: &Globals, args: Maintenance) -> Outcome
     let Maintenance { state, group, instance } = args;
     let client = connect::writer(globals).await?;
     let on = state == Switch::On;
+
     let done = async {
         let groups = match group {
             Some(group) => vec![group],
@@ -150,9 +153,11 @@ pub(super) async fn maintenance(globals: &Globals, args: Maintenance) -> Outcome
         }
         Ok(groups)
     };
+
     let done: Outcome<Vec<String>> = done.await;
     client.close().await;
     let groups = done?;
+
     let names = if groups.is_empty() { "there is no group".into() } else { groups.join(", ") };
     globals.output().remark(&format!("maintenance {}: {names}", if on { "on" } else { "off" }));
     Ok(())

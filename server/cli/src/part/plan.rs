@@ -47,6 +47,7 @@ pub(super) async fn plan(globals: &Globals, args: PlanArgs) -> Outcome {
     let client =
         if apply { connect::writer(globals).await? } else { connect::reader(globals).await? };
     let assignment = target.group(&client);
+
     let planned = async {
         if apply {
             for id in &drain {
@@ -60,6 +61,7 @@ pub(super) async fn plan(globals: &Globals, args: PlanArgs) -> Outcome {
             if apply { Some(propose(&assignment, &state, &plan, &drain).await?) } else { None };
         Ok((state, plan, proposed))
     };
+
     let planned: Outcome<_> = planned.await;
     client.close().await;
     let (state, plan, proposed) = planned?;
@@ -90,17 +92,20 @@ pub(super) fn apply_assumptions(
             not_found(format!("the group has no member `{id}`; {known}"))
         })
     };
+
     for id in drain {
         let number = find(state, id)?;
         let mut seat = Seat::read(&state.snapshot.roster, number);
         seat.standing = Some(Standing::Drained);
         seat.write(&mut state.snapshot.roster, number);
     }
+
     for id in without {
         let number = find(state, id)?;
         planner::layout::retire(&mut state.snapshot.roster, number);
         state.snapshot.members.retain(|(_, known)| *known != number);
     }
+
     for (at, settings) in add.iter().enumerate() {
         let seat = settings.seat(&mut state.snapshot.group).map_err(Failure::usage)?;
         let number = free_number(&state.snapshot.roster);
@@ -112,6 +117,7 @@ pub(super) fn apply_assumptions(
             quorate_client::recipes::assignment::Member { id, number, ..Default::default() };
         state.members.insert(number, member);
     }
+
     Ok(())
 }
 
@@ -126,6 +132,7 @@ async fn propose(
         [] => "an operator applied a plan".to_owned(),
         drained => format!("an operator applied a plan that drains {}", drained.join(", ")),
     };
+
     let mut applied = 0;
     let mut outdated = 0;
     let mut refused = serde_json::Map::new();
@@ -138,6 +145,7 @@ async fn propose(
             refused.insert(rule.clone(), (known + count.as_u64().unwrap_or_default()).into());
         }
     }
+
     Ok(json!({"applied": applied, "outdated": outdated, "refused": refused}))
 }
 
@@ -192,6 +200,7 @@ fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>
         plan.changes.iter().map(|change| change_row(output, state, change)).collect();
     let problems: Vec<Value> =
         plan.violations.iter().map(|violation| partitions::violation(state, violation)).collect();
+
     if output.is_json() {
         let cost = |cost: &Cost| -> Value {
             COSTS
@@ -208,10 +217,12 @@ fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>
             "proposed": proposed,
         }));
     }
+
     if moves.is_empty() {
         output.line("Nothing moves.")?;
     }
     show_rows(output, moves)?;
+
     output.line("")?;
     let mut costs = Vec::with_capacity(COSTS.len());
     for (_, about, number) in COSTS {
@@ -220,10 +231,12 @@ fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>
         );
     }
     show_rows(output, costs)?;
+
     if !problems.is_empty() {
         output.line("\nRules that cannot be kept:")?;
         show_rows(output, problems)?;
     }
+
     if plan.more {
         output.remark("More moves follow when these are done: the number of replicas that move at once is limited.");
     }
@@ -231,6 +244,7 @@ fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>
         output
             .remark("The group is in maintenance: only partitions without an owner are assigned.");
     }
+
     match proposed {
         Some(proposed) => {
             output.line("\nProposed:")?;

@@ -75,6 +75,7 @@ impl Process {
         let failed =
             |error: io::Error| Failure::failed(format!("the command cannot be started: {error}"));
         let listener = Listener::bind().map_err(failed)?;
+
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args([KEEPER, "--"])
@@ -86,12 +87,14 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut keeper = command.spawn().map_err(failed)?;
+
         let pid = keeper.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         let (Some(orders), Some(lines), Some(pid)) =
             (keeper.stdin.take(), keeper.stdout.take(), pid)
         else {
             return Err(Failure::failed("the command has no pipes"));
         };
+
         let mut control = tokio::select! {
             control = listener.accept(pid) => control.map_err(failed)?,
             ended = keeper.wait() => return Ok(Started::Exited(exit_code(ended?))),
@@ -100,6 +103,7 @@ impl Process {
         let Some(group) = control.group().await else {
             return Ok(Started::Exited(exit_code(keeper.wait().await?)));
         };
+
         let mut look = interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let process =

@@ -140,12 +140,14 @@ pub(super) fn read(text: &str) -> Result<(Stage, Events), String> {
         let is_event = why.contains("[[events]]") && why.contains("exactly 1");
         if is_event { format!("{why}: an event has one key, such as lose = \"w1\"") } else { why }
     })?;
+
     if scenario.resources.is_empty() || scenario.members.is_empty() {
         let what = if scenario.members.is_empty() { "[[members]]" } else { "[[resources]]" };
         return Err(format!(
             "there is no {what}: a scenario has members and resources, and then events"
         ));
     }
+
     let mut stage = Stage::default();
     stage.names.dimensions.push("load".into());
     stage.problem.moves_max = scenario.moves_max;
@@ -161,6 +163,7 @@ pub(super) fn read(text: &str) -> Result<(Stage, Events), String> {
             stage.members(members.into_inner()).map_err(|why| at_line(text, &at, &why))?;
         stage.problem.members.extend(members);
     }
+
     Ok((
         stage,
         scenario.events.into_iter().map(|event| (event.span(), event.into_inner())).collect(),
@@ -237,6 +240,7 @@ impl Stage {
         let name = |number: u16| {
             self.names.zones.get(usize::from(number).wrapping_sub(1)).map_or("", String::as_str)
         };
+
         let mut found: Vec<Vec<u16>> = Vec::new();
         let mut known: Vec<String> = Vec::new();
         for member in &self.problem.members {
@@ -255,6 +259,7 @@ impl Stage {
                 }
             }
         }
+
         match &found[..] {
             [zone] => Ok(zone.clone()),
             [] if known.is_empty() => {
@@ -280,10 +285,12 @@ impl Stage {
             ..MemberSettings::default()
         };
         let seat = settings.seat(&mut self.names)?;
+
         let ids = match count {
             None => vec![id],
             Some(count) => (1..=count).map(|number| format!("{id}{number}")).collect(),
         };
+
         let mut members = Vec::with_capacity(ids.len());
         for id in ids {
             if self.members.contains_key(&id) {
@@ -332,6 +339,7 @@ impl Stage {
         if self.names.resources.contains(&text.name) {
             return Err(format!("name: there is a resource `{}` already", text.name));
         }
+
         self.names.resources.push(text.name);
         let mut bits = |tags: Vec<String>| {
             let bit = |tag: String| {
@@ -344,6 +352,7 @@ impl Stage {
                 .try_fold(0, |bits, bit| Some(bits | bit?))
                 .ok_or("tags: a group has 64 at most")
         };
+
         Ok(Resource {
             tags: bits(text.tags)?,
             near: bits(text.near)?,

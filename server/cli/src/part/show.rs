@@ -76,6 +76,7 @@ pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
     let output = globals.output();
     let client = connect::reader(globals).await?;
     let Some(name) = name else { return groups(output, &client, &instance).await };
+
     let target = Target { name, instance };
     let state = target.group(&client).read_for_planning().await?;
     if let Some(id) =
@@ -83,6 +84,7 @@ pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
     {
         return Err(not_found(format!("the group `{}` has no member `{id}`", target.name.group)));
     }
+
     let chosen = chosen(&target, &state)?;
     let mut rows = Vec::new();
     let mut totals = Vec::new();
@@ -99,12 +101,14 @@ pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
                 rows.push(row);
             }
         }
+
         let Counts { partitions, owned, moving } = Counts::of(stored);
         let unowned = partitions - owned;
         totals.push(format!(
             "{name}: {partitions} partitions, {unowned} without an owner, {moving} moving"
         ));
     }
+
     if chosen.len() == 1 && !output.is_json() {
         rows.iter_mut()
             .filter_map(Value::as_object_mut)
@@ -135,6 +139,7 @@ pub(super) async fn route(globals: &Globals, args: Route) -> Outcome {
     let Route { target, key, partition } = args;
     let client = connect::reader(globals).await?;
     let state = target.group(&client).read_for_planning().await?;
+
     let resource = target.resource(&resources(&state))?;
     let count = state.resource(&resource).map_or(0, |stored| stored.settings.partitions);
     let partition = match (partition, key) {
@@ -142,11 +147,13 @@ pub(super) async fn route(globals: &Globals, args: Route) -> Outcome {
         (None, key) => planner::layout::partition_of(key.unwrap_or_default().as_bytes(), count),
     };
     check_partition(&resource, partition, count)?;
+
     let Some(owner) = state.owner_of(&resource, partition) else {
         let next =
             format!("`quorate part why {}/{resource} {partition}` says why", target.name.group);
         return Err(not_found(format!("partition {partition} of {resource} has no owner; {next}")));
     };
+
     let meta = owner.member.meta.as_ref().map(|meta| meta.to_value());
     let row = json!({
         "resource": resource, "partition": partition, "owner": owner.member.id, "epoch": id(owner.epoch.0), "meta": meta,
@@ -172,6 +179,7 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
     let assignment = target.group(&client);
     let state = assignment.read_for_planning().await?;
     let info = assignment.info().await?;
+
     let mut group = json!({
         "group": target.name.group,
         "maintenance": info.maintenance,
@@ -182,10 +190,12 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
         "planning": info.planning,
         "no_plan": plan_failure(globals, &target).await,
     });
+
     let resources = resource_rows(&assignment, &target, &state).await?;
     let members = partitions::members(&state);
     let problems = problems(&state);
     let plans: Vec<Value> = info.plans.iter().map(|plan| plan_row(output, plan)).collect();
+
     if output.is_json() {
         let mut all = group;
         for (name, rows) in [
@@ -198,6 +208,7 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
         }
         return output.show(&all);
     }
+
     if let Some(fields) = group.as_object_mut() {
         fields.retain(|name, value| name != "no_plan" || !value.is_null());
     }

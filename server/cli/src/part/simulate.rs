@@ -46,6 +46,7 @@ fn row(stage: &Stage, event: &str, outcomes: &[Result]) -> Value {
         };
         last.violations.iter().map(text).collect()
     });
+
     json!({
         "event": event,
         "members": stage.problem.members.len(),
@@ -77,8 +78,10 @@ pub(super) fn run(globals: &Globals, args: Simulate) -> Outcome {
         };
         Failure::new(exit, format!("{}: {error}", path.display()))
     })?;
+
     let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
     let (mut stage, events) = scenario::read(&text).map_err(wrong)?;
+
     let Simulation { start, end, .. } = simulate(&stage.problem, &[]);
     stage.problem = end;
     let mut rows = vec![row(&stage, "start", &[start])];
@@ -89,6 +92,7 @@ pub(super) fn run(globals: &Globals, args: Simulate) -> Outcome {
         stage.problem = end;
         rows.push(row(&stage, &name, &outcomes));
     }
+
     let output = globals.output();
     show_rows(output, rows)?;
     if !output.is_json() {

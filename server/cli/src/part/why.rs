@@ -44,17 +44,21 @@ pub(super) async fn why(globals: &Globals, args: WhyArgs) -> Outcome {
     let output = globals.output();
     let client = connect::reader(globals).await?;
     let state = target.group(&client).read_for_planning().await?;
+
     let resource = target.resource(&resources(&state))?;
     let stored =
         state.resource(&resource).ok_or_else(|| not_found(format!("{resource} was deleted")))?;
     check_partition(&resource, partition, stored.settings.partitions)?;
+
     let explained = partitions::explanation(&state, &resource, partition);
     let mut all =
         explained.ok_or_else(|| not_found(format!("{resource} has no partition {partition}")))?;
     all["no_plan"] = plan_failure(globals, &target).await.into();
+
     if output.is_json() {
         return output.show(&all);
     }
+
     let tables = ["members", "others"]
         .map(|name| remove(&mut all, name).as_array().cloned().unwrap_or_default());
     for name in ["held_back", "no_plan"] {
@@ -62,6 +66,7 @@ pub(super) async fn why(globals: &Globals, args: WhyArgs) -> Outcome {
             remove(&mut all, name);
         }
     }
+
     output.show(&all)?;
     for rows in tables.into_iter().filter(|rows| !rows.is_empty()) {
         output.line("")?;
@@ -100,11 +105,13 @@ pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome
     let output = globals.output();
     let client = connect::reader(globals).await?;
     let state = target.group(&client).read_for_planning().await?;
+
     let group = &target.name.group;
     let known = state.members.values().find(|known| known.id == member);
     let known =
         known.ok_or_else(|| not_found(format!("the group `{group}` has no member `{member}`")))?;
     let result = planner::stoppable(&present(&state), known.number);
+
     let count =
         |affected: &[Affected]| affected.iter().map(|affected| affected.partitions).sum::<u32>();
     let rows = |affected: &[Affected]| -> Vec<Value> {
@@ -118,6 +125,7 @@ pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome
         .collect();
     let unavailable = count(&result.unavailable);
     let reduced = count(&result.reduced);
+
     if output.is_json() {
         output.show(&json!({
             "member": member, "stoppable": result.is_safe(),
@@ -133,6 +141,7 @@ pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome
             show_rows(output, problems)?;
         }
     }
+
     if result.is_safe() {
         return Ok(());
     }

@@ -104,6 +104,7 @@ impl Open {
             }
             Confirmation::Partition { confirm, resource } => (confirm, resource),
         };
+
         let is_meant = |name: &String| resource.as_ref().is_none_or(|named| named == name);
         let range = (partition, String::new())..(partition.saturating_add(1), String::new());
         let open = self
@@ -111,6 +112,7 @@ impl Open {
             .range_mut(range)
             .filter(|((_, name), orders)| !orders.is_empty() && is_meant(name));
         let mut open: Vec<_> = open.collect();
+
         match &mut open[..] {
             [] => Err(format!("no order for partition {partition} waits for a confirmation")),
             [(_, orders)] => orders.pop_front().ok_or_else(String::new),
@@ -183,6 +185,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
             if self.orders.is_none() && self.lines.is_none() {
                 return;
             }
+
             let is_handing = self.handing.is_some();
             tokio::select! {
                 order = membership.next(), if !is_handing && self.orders.is_some() => {
@@ -233,6 +236,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
             self.take_line(line);
             self.long = false;
         }
+
         if !more {
             self.lines = None;
             self.take_line(rest);

@@ -102,6 +102,7 @@ pub(super) async fn run(
 ) -> Outcome<Ended> {
     let failed = |error| Failure::failed(format!("the command cannot be started: {error}"));
     let listener = control::Listener::bind().map_err(failed)?;
+
     let mut child = tokio::process::Command::new(std::env::current_exe()?);
     child.arg(KEEPER).arg("--").args(&command.arguments).envs(command.variables);
     child.env(control::VARIABLE, listener.name());
@@ -113,6 +114,7 @@ pub(super) async fn run(
     let mut child = child.spawn().map_err(failed)?;
     // Taken out, because waiting for the process would close it.
     let pipe = child.stdin.take();
+
     let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
     let pid = pid.ok_or_else(|| Failure::failed("the keeper of the command has no process id"))?;
     let not_started = |status| Ended { exit_code: exit_code(status), stop: false };
@@ -123,6 +125,7 @@ pub(super) async fn run(
     keeper.set_deadline(deadline_ms(lease, None)).await;
     let Some(group) = keeper.group().await else { return Ok(not_started(child.wait().await?)) };
     let mut group = ProcessGroup::new(group);
+
     let feed = async {
         if let (Some(mut pipe), Some(input)) = (pipe, command.input) {
             // A command may exit without reading all of its input.
@@ -131,6 +134,7 @@ pub(super) async fn run(
         std::future::pending::<()>().await
     };
     tokio::pin!(feed);
+
     let mut look = interval(LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut warned = None::<Instant>;
@@ -145,6 +149,7 @@ pub(super) async fn run(
             ));
         }
     };
+
     let status = loop {
         tokio::select! {
             status = child.wait() => break status?,
@@ -169,6 +174,7 @@ pub(super) async fn run(
             }
         }
     };
+
     let Some(end) = keeper.end().await else {
         // Something else has killed the keeper, so this process has to stop the command.
         while group.is_running() {
@@ -177,6 +183,7 @@ pub(super) async fn run(
         }
         return Ok(Ended { exit_code: exit_code(status), stop });
     };
+
     let status = ExitStatus::from_raw(end.status);
     if status.signal() == Some(Signal::KILL.as_raw()) && danger(lease, None) == Danger::Here {
         // The keeper was faster, or this process was stopped. This call only prints the reason.

@@ -131,6 +131,7 @@ impl ToParent {
         let stream = net::UnixStream::connect_addr(&net::SocketAddr::from_abstract_name(name)?)?;
         stream.set_nonblocking(true)?;
         let (mut reader, writer) = UnixStream::from_std(stream)?.into_split();
+
         let (deadline, deadline_ms) = watch::channel(reader.read_u64().await?);
         tokio::spawn(async move {
             while let Ok(at_ms) = reader.read_u64().await {

@@ -140,6 +140,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     _ = tokio::signal::ctrl_c() => return Ok(()),
                 };
                 let update = update.ok_or_else(|| Failure::failed("the watch has ended"))??;
+
                 if output.is_json() {
                     let row = Row::new(output)
                         .with("leader", update.leader.as_ref().map(|leader| led(output, leader)));
@@ -153,6 +154,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                         update.leader.as_ref().map_or_else(|| "nobody leads".into(), described);
                     output.record(&format!("{who}{why}"))?;
                 }
+
                 remaining = remaining.map(|remaining| remaining - 1);
             }
             Ok(())

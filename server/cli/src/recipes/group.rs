@@ -166,6 +166,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     _ = tokio::signal::ctrl_c() => return Ok(()),
                 };
                 let change = change.ok_or_else(|| Failure::failed("the watch has ended"))??;
+
                 let line = if output.is_json() {
                     change_row(output, &change).to_line()
                 } else {

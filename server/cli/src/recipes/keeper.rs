@@ -71,11 +71,13 @@ pub async fn keep(args: KeeperArgs) -> Outcome {
         args.command.split_first().ok_or_else(|| Failure::usage("no command"))?;
     let mut command = process::Command::new(program);
     command.args(arguments).env_remove(parent::PARENT_VARIABLE).env_remove(control::VARIABLE);
+
     // Handled, so that they don't kill the keeper. The command starts with the default handlers.
     let signals = Signals::install()?;
     let Ok(name) = std::env::var(control::VARIABLE) else {
         return keep_alone(command, signals).await;
     };
+
     command.env(control::COMMAND_VARIABLE, &name);
     let parent = ToParent::connect(&name).await;
     let parent = parent.map_err(|error| {
@@ -106,6 +108,7 @@ async fn keep_for(
     let job = getpgid(Some(parent)).map_err(io::Error::from)?;
     let child = started(command.process_group(0))?;
     connection.started(child).await?;
+
     let mut keeper = Keeper {
         parent,
         job,
@@ -119,10 +122,12 @@ async fn keep_for(
     };
     let mut look = interval(LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         let closed = connection.is_closed();
         enforce_deadline(&connection, &keeper.group, now_ms());
         keeper.wait_for_child()?;
+
         if let Some(end) = keeper.end
             && !keeper.group.is_running()
         {
@@ -130,6 +135,7 @@ async fn keep_for(
             let _ = connection.ended(end).await;
             return Ok(end);
         }
+
         keeper.follow_job();
         tokio::select! {
             _ = look.tick() => {}
@@ -225,6 +231,7 @@ impl Keeper {
         if self.stopped.is_some() {
             return;
         }
+
         let foreground = self.foreground();
         let had_terminal = foreground == Some(self.group.id());
         let needs_terminal =
@@ -235,12 +242,14 @@ impl Keeper {
                 return self.resume();
             }
         }
+
         if had_terminal {
             self.set_foreground(self.job);
         } else if !needs_terminal && signal != Signal::TSTP.as_raw() {
             // Something else has stopped only the command, and will also continue it.
             return;
         }
+
         // The system ignores this signal if there is no shell that could continue the job.
         let _ = kill_process_group(self.job, Signal::TSTP);
         self.stopped = Some(Stopped { since: Instant::now(), parent_too: false });

@@ -73,6 +73,7 @@ pub(super) async fn show_queues(globals: &Globals, instance: &Instance) -> Outco
     let client = connect::reader(globals).await?;
     let instance = instance.name("queue");
     let names = names(&client, instance, "q").await?;
+
     let rows = stream::iter(names).map(|(key, _)| {
         let queue = client.queue(&key).on(instance);
         async move {
@@ -90,6 +91,7 @@ pub(super) async fn show_queues(globals: &Globals, instance: &Instance) -> Outco
             }
         }
     });
+
     let rows: Vec<Option<Value>> = rows.buffered(AT_ONCE).try_collect().await?;
     globals.output().show(&rows.into_iter().flatten().collect::<Vec<_>>())
 }

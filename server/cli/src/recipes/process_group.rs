@@ -86,6 +86,7 @@ pub(super) async fn kill_with_environment(value: &str, spared: Pid) {
     let ending = format!("={value}");
     let search_until = Instant::now() + SEARCH_MAX;
     let mut others = HashSet::from([spared.as_raw_nonzero().get()]);
+
     // The list is read until it has no new process, because one may start another and exit before
     // it is examined.
     while let Ok(pids) = pids() {
@@ -102,6 +103,7 @@ pub(super) async fn kill_with_environment(value: &str, spared: Pid) {
                 None => undecided = true,
             }
         }
+
         if unknown.is_empty() || !killed && Instant::now() >= search_until {
             return;
         }
@@ -165,6 +167,7 @@ impl Stat {
         };
         let memory_bytes = number(20);
         let code_end = number(24);
+
         // The kernel sets the end of the code after it has copied the environment. Zombies have no
         // memory.
         let is_loading = memory_bytes > 0 && code_end == 0;

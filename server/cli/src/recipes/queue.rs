@@ -413,10 +413,12 @@ async fn work(
         .variable("QUORATE_ITEM_ATTEMPT", job.attempts());
     let what = format!("item {} of {key}", job.id());
     let lease = JobLease(&job, lease_time);
+
     let ended = tokio::select! {
         ended = child::run(globals, &what, &lease, command, signals) => ended?,
         never = extend(&job, lease_time) => match never {},
     };
+
     let settled = match ended.exit_code {
         0 => job.ack().await,
         // A shutdown says nothing about the item.

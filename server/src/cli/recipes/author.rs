@@ -144,11 +144,13 @@ fn new(globals: &Globals, name: &str) -> Outcome {
             "{name} is there already; choose another name, or remove it"
         )));
     }
+
     for (path, text) in files {
         let path = folder.join(path);
         fs::create_dir_all(path.parent().unwrap_or(folder))?;
         fs::write(&path, text)?;
     }
+
     globals.output().remark(&format!("next: cd {name} && quorate recipe test"));
     globals.output().show(&json!({"recipe": name, "folder": folder.display().to_string()}))
 }
@@ -220,6 +222,7 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
              `apt install libstd-rust-dev-wasm32 lld`"
         )));
     }
+
     let mut build = cargo(folder);
     set_linker(&mut build, folder);
     build.args([
@@ -231,6 +234,7 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
         "--message-format=json-render-diagnostics",
     ]);
     let mut child = build.stdout(Stdio::piped()).spawn().map_err(|error| no_cargo(&error))?;
+
     let mut module = None;
     for line in child.stdout.take().into_iter().flat_map(|out| std::io::BufReader::new(out).lines())
     {
@@ -239,12 +243,14 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
         let wasm = files.iter().filter_map(Value::as_str).find(|file| file.ends_with(".wasm"));
         module = wasm.map(PathBuf::from).or(module);
     }
+
     if !child.wait()?.success() {
         return Err(Failure::failed("the recipe does not compile"));
     }
     let module = module.ok_or_else(|| {
         Failure::failed("cargo made no .wasm: the library wants `crate-type = [\"cdylib\", \"rlib\"]` in Cargo.toml")
     })?;
+
     let bytes = quorate_recipe_build::component(&fs::read(&module)?)
         .map_err(|why| Failure::failed(format!("{why:#}")))?;
     fs::write(&component, &bytes)?;
@@ -283,6 +289,7 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
     let bytes = read(file)?;
     let admitted = admit(&bytes)?;
     let descriptor = &admitted.descriptor;
+
     let methods: Vec<Value> = descriptor
         .methods
         .iter()
@@ -295,6 +302,7 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
             json!({"method": method.name, "kind": kind, "about": method.doc})
         })
         .collect();
+
     let requirements: Vec<Value> = descriptor
         .wants
         .iter()
@@ -304,6 +312,7 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
             json!({"wants": name, "rights": rights, "about": requirement.doc})
         })
         .collect();
+
     let mut description = json!({
         "name": descriptor.name,
         "version": descriptor.version,
@@ -314,12 +323,14 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
         "migrates_from": descriptor.min_state_version,
         "hears_of_ended_sessions": descriptor.session_closed.map_or("none".into(), |which| format!("{which:?}").to_lowercase()),
     });
+
     let output = globals.output();
     if output.is_json() {
         description["methods"] = methods.into();
         description["wants"] = requirements.into();
         return output.show(&description);
     }
+
     output.show(&description)?;
     for rows in [methods, requirements] {
         if !rows.is_empty() {
@@ -333,6 +344,7 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
 fn check(globals: &Globals, file: &Path) -> Outcome {
     let bytes = read(file)?;
     let admitted = admit(&bytes)?;
+
     let mut warnings: Vec<String> = Vec::new();
     if bytes.len() > LARGE_BYTES {
         warnings.push(format!(
@@ -347,6 +359,7 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
             "{floats} functions compute with floats: the same everywhere, but integers say what they round"
         ));
     }
+
     let descriptor = &admitted.descriptor;
     for requirement in &descriptor.wants {
         warnings.push(format!(
@@ -365,6 +378,7 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
             method.name
         ));
     }
+
     if descriptor.name != file.file_stem().unwrap_or_default().to_string_lossy() {
         warnings.push(format!(
             "its file is {}, but it calls itself {}",
@@ -372,6 +386,7 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
             descriptor.name
         ));
     }
+
     let output = globals.output();
     if output.is_json() {
         return output.show(&json!({"component": file.display().to_string(), "admitted": true, "warnings": warnings}));
@@ -392,6 +407,7 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
     if !status.success() {
         return Err(Failure::failed("the recipe's own tests fail"));
     }
+
     let component = build(globals, folder)?;
     if !folder.join("sim.toml").is_file() {
         globals
@@ -399,6 +415,7 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
             .remark("no sim.toml in the recipe's folder, so nothing is simulated; see docs/recipes/simulator.md");
         return Ok(());
     }
+
     sim(
         globals,
         &SimArgs {
@@ -428,13 +445,16 @@ fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
             path.display()
         ))
     })?;
+
     let wrong = |error: quorate_recipe_sim::SimError| Failure::failed(error.to_string());
     let plan = Plan::parse(&text).map_err(wrong)?;
     let file = args.component.clone().map_or_else(|| component_of(&args.folder), Ok)?;
     let subject = Subject::new(&read(&file)?, plan).map_err(wrong)?;
+
     if let Some(seed) = args.seed {
         return simulate_one(globals, &subject, args, seed);
     }
+
     let since = Instant::now();
     let mut calls = 0;
     let mut entries = 0;
@@ -447,6 +467,7 @@ fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
             return failed(globals, &args.folder, small, &subject.run(small, true));
         }
     }
+
     let output = globals.output();
     let seconds = since.elapsed().as_secs_f64();
     if output.is_json() {
@@ -470,10 +491,12 @@ fn simulate_one(globals: &Globals, subject: &Subject, args: &SimArgs, seed: u64)
             || Failure::usage(format!("no fault {name:?}; there are {}", Faults::NAMES.join(", ")));
         *scenario.faults.by_name(name).ok_or_else(known)? = false;
     }
+
     let run = subject.run(scenario, true);
     if run.violation.is_some() {
         return failed(globals, &args.folder, scenario, &run);
     }
+
     let output = globals.output();
     if output.is_json() {
         let cost = costs(&subject.card());

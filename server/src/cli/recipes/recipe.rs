@@ -182,6 +182,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     .collect()
             };
             output.show(&rows)?;
+
             let others: Vec<&str> = listed
                 .instances
                 .iter()
@@ -208,6 +209,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 )
             })?;
             let plugin = listed.plugins.iter().find(|plugin| plugin.id == found.plugin);
+
             if output.is_json() {
                 let mut described = instance_json(found);
                 described["component"] =
@@ -215,6 +217,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 described["methods"] = plugin.map(methods).unwrap_or_default().into();
                 return output.show(&described);
             }
+
             output.show(&instance_json(found))?;
             let rows = plugin.map(methods).unwrap_or_default();
             if !rows.is_empty() {
@@ -235,10 +238,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     bytes.len()
                 )));
             }
+
             let signature = match (&standard, &signature) {
                 (Some(_), None) => Vec::new(),
                 _ => sign::signature_of(&file, signature.as_deref())?,
             };
+
             let plugin = admin.install_signed(bytes, signature).await?;
             output.show(&component(&plugin, &str::to_owned))?;
             output.remark(&format!(
@@ -259,6 +264,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 Some(prefix) => by_prefix(&listed.plugins, &prefix)?,
                 None => by_name(&listed.plugins, &instance, current.map(String::as_str))?,
             };
+
             let begun = admin.activate(&instance, plugin, config).await?;
             output.show(&instance_json(&settled(&admin, output, begun).await?))
         }
@@ -300,6 +306,7 @@ async fn settled(admin: &Admin, output: Output, begun: Instance) -> Outcome<Inst
         "{}: its state is being migrated; calls wait, queries are answered",
         begun.name
     ));
+
     let mut last_shown = tokio::time::Instant::now();
     let ended = admin.migrated(&begun.name, |migration| {
         if last_shown.elapsed() >= PROGRESS_EVERY {
@@ -308,6 +315,7 @@ async fn settled(admin: &Admin, output: Output, begun: Instance) -> Outcome<Inst
             output.remark(&format!("{}: {steps} steps, restarted {restarts} times", begun.name));
         }
     });
+
     ended.await.map_err(|error| {
         let failure = Failure::from(error);
         let text = format!(
@@ -341,6 +349,7 @@ fn by_prefix(plugins: &[Plugin], prefix: &str) -> Outcome<PluginId> {
             "{prefix:?} is no hash; `quorate recipe list --components` shows them"
         )));
     }
+
     let prefix = prefix.to_ascii_lowercase();
     let found: Vec<&Plugin> =
         plugins.iter().filter(|plugin| plugin.id.starts_with(&prefix)).collect();

@@ -82,10 +82,12 @@ async fn record(globals: &Globals, file: &Path, force: bool) -> Outcome {
         let mut admin = admin::connect(globals).await?;
         let mut chunks =
             admin.record(v1::RecordRequest {}).await.map_err(admin::refused)?.into_inner();
+
         let mut incoming = Incoming::new(destination);
         while let Some(chunk) = chunks.message().await.map_err(admin::refused)? {
             incoming.write_chunk(&bar, chunk.offset, chunk.total, &chunk.data)?;
         }
+
         let mut facts = None;
         incoming.finish(|part| {
             facts = Some(replay::facts(part)?);
@@ -93,6 +95,7 @@ async fn record(globals: &Globals, file: &Path, force: bool) -> Outcome {
         })?;
         Ok(facts)
     });
+
     let facts = received.await;
     bar.finish_and_clear();
     facts?.map_or(Ok(()), |facts| globals.output().show(&facts_json(&facts)))
@@ -103,12 +106,14 @@ fn replay(globals: &Globals, log: &Path, against: &Path, instance: Option<&str>)
         Failure::usage(format!("{}: {error}; name a component", against.display()))
     })?;
     let report = replay::replay(log, &component, instance)?;
+
     let Report { facts, instance, recorded, against, calls, divergence } = &report;
     let mut json = facts_json(facts);
     json["instance"] = instance.as_str().into();
     json["recorded"] = recorded.map(|plugin| plugin.to_string()).into();
     json["against"] = against.to_string().into();
     json["calls"] = (*calls).into();
+
     let output = globals.output();
     if output.is_json() {
         json["divergence"] = divergence.as_ref().map(diverged).into();
@@ -120,6 +125,7 @@ fn replay(globals: &Globals, log: &Path, against: &Path, instance: Option<&str>)
             lines(divergence).iter().try_for_each(|line| output.record(line))?;
         }
     }
+
     match divergence {
         Some(Divergence { zxid, what, .. }) => Err(Failure::failed(format!(
             "{instance} would have answered differently at entry {zxid} ({what})"

@@ -65,6 +65,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                 _ => Failure::failed(format!("{}: {error}", file.display())),
             })?;
             out.write_all(pem.as_bytes()).and_then(|()| out.sync_all())?;
+
             output.show(&json!({"private_key": file.display().to_string(), "public_key": public.to_string()}))?;
             output.remark(&format!(
                 "Keep {} secret. A node that has the public key in recipes.trusted_keys accepts only components that \
@@ -78,6 +79,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             let named = |why: String| Failure::usage(format!("{}: {why}", key.display()));
             let pem = fs::read_to_string(&key).map_err(|error| named(error.to_string()))?;
             let signature = signature::sign(&pem, &admitted).map_err(named)?;
+
             let beside = beside(&file);
             fs::write(&beside, signature.to_text())
                 .map_err(|error| Failure::failed(format!("{}: {error}", beside.display())))?;

@@ -54,10 +54,12 @@ pub(super) async fn run(run: &Run<'_>, number: usize, client: &mut Client, tally
             }
             run.count(1);
         }
+
         if lost && client.come_back().await.is_err() {
             return;
         }
     }
+
     // Other clients may still wait for the lock: with `--count` they don't all stop at the same
     // time.
     if let Some(path) = lock_path {
@@ -83,6 +85,7 @@ async fn cycle(
     let release = lock_path.take().map(|path| Request::Delete { path, version: -1 });
     let mut answers =
         client.try_request(&release.into_iter().chain([mine]).collect::<Vec<_>>()).await?;
+
     let mine = match answers.pop() {
         Some(Ok(Response::Path(Some(path)))) => path,
         Some(other) => return Err(unexpected(&other)),
@@ -91,6 +94,7 @@ async fn cycle(
     if let Some(Err(code)) = answers.pop() {
         return Err(io::Error::other(error_text(code)));
     }
+
     let name = mine.rsplit('/').next().unwrap_or_default();
     loop {
         let names =
@@ -100,6 +104,7 @@ async fn cycle(
                 Ok(Response::Names(names)) => names,
                 other => return Err(unexpected(&other)),
             };
+
         // The numbers always have ten digits, so the names sort like the numbers.
         let Some(before) = names.iter().filter(|other| other.as_str() < name).max() else { break };
         let before = Request::Exists { path: path::join(folder, before), watch: true };
@@ -112,6 +117,7 @@ async fn cycle(
             }
         }
     }
+
     *lock_path = Some(mine);
     Ok(Some(()))
 }

@@ -60,6 +60,7 @@ pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
         args,
         Some(&|| thread::sleep(Duration::from_secs(args.seconds))),
     )?;
+
     let (ready, connected) = mpsc::channel();
     let (begin, begun) = mpsc::channel();
     let (end, ended) = mpsc::channel();
@@ -81,6 +82,7 @@ pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
     });
     let received = received?;
     let loaded = loaded.map_err(|_| Failure::failed("the devices were disconnected"))??;
+
     let millis = |quantile| rounded(received.delays.value_at_quantile(quantile) as f64 / 1e3);
     let p99 = |tally: &Tally| rounded(tally.latency.value_at_quantile(0.99) as f64 / 1e3);
     let rate = |tally: &Tally| rounded(tally.latency.len() as f64 / tally.seconds);
@@ -97,6 +99,7 @@ pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
         "other_ops_per_second_alone": rate(&unloaded),
         "other_ops_per_second_with_devices": rate(&loaded),
     });
+
     if !args.pids.is_empty() {
         let [before, after] = received.memory;
         report["memory_of_devices_bytes"] = json!(after.saturating_sub(before));
@@ -135,12 +138,14 @@ async fn follow(
     let publisher = connect::writer(globals).await?;
     publisher.ensure_path(quorate_client::flags::FLAGS_ROOT).await?;
     publisher.create(path.as_str(), document(0)).await?;
+
     let before = memory(args);
     let written = Arc::new(Mutex::new(Instant::now()));
     let delays = Arc::new(Mutex::new(
         Histogram::new(3).map_err(|error| Failure::failed(error.to_string()))?,
     ));
     let arrived = Arc::new(AtomicUsize::new(0));
+
     let hosts = context::target(globals)?.hosts;
     let devices = (0..count as usize).map(|number| {
         let host = &hosts[number % hosts.len()];
@@ -153,6 +158,7 @@ async fn follow(
         }
     });
     let devices: Vec<_> = futures::stream::iter(devices).buffered(CONNECTS_AT_ONCE).collect().await;
+
     let mut following = tokio::task::JoinSet::new();
     for device in devices.into_iter().collect::<Outcome<Vec<_>>>()? {
         let written = written.clone();
@@ -175,10 +181,12 @@ async fn follow(
         });
     }
     let connected = memory(args);
+
     // The receiver exists until both sides have finished.
     let _ = ready.send(());
     let begun = tokio::task::spawn_blocking(move || begin.recv());
     let _ = begun.await;
+
     let ending = Instant::now() + Duration::from_secs(args.seconds);
     let mut versions = 0;
     while Instant::now() < ending {
@@ -195,10 +203,12 @@ async fn follow(
         sleep(INTERVAL).await;
     }
     let _ = end.send(());
+
     let memory = [before, connected.max(memory(args))];
     following.shutdown().await;
     publisher.delete(path.as_str()).await?;
     publisher.close().await;
+
     let delays = delays.lock().expect("nothing panics with it").clone();
     let missed = (versions * count as usize).saturating_sub(arrived.load(Ordering::Relaxed));
     Ok(Received { delays, versions, missed, memory })

@@ -41,6 +41,7 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
             "etcd has no such load; use put, get, create, mixed, watch or lock",
         ));
     }
+
     let hosts = args.target.iter().flat_map(|target| target.split(','));
     let hosts = hosts
         .map(|host| host.trim().trim_start_matches("http://").trim_end_matches('/').to_owned());
@@ -50,10 +51,12 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
             "etcd's protocol needs --target HOST:PORT, several servers with commas",
         ));
     }
+
     let run = &Run::new(args, &hosts, format!("/bench-{}", std::process::id()));
     let etcd = Etcd { globals, run };
     // Fails at once if the server is of another kind.
     block_on(async { etcd.connect(0).await?.put(&run.watched(), &run.data).await })?;
+
     let tally = run.measure(|part| block_on(etcd.work(part)));
     if !args.keep {
         block_on(async { etcd.connect(0).await?.delete_below(&run.root).await })?;
@@ -90,11 +93,13 @@ impl Etcd<'_> {
         let args = self.run.args;
         let watched = self.run.watched();
         let tally = RefCell::new(Tally::new()?);
+
         let opening = stream::iter(part.connections(args)).map(|number| self.open(number));
         let clients: Vec<_> = opening.buffered(CONNECTS_AT_ONCE).try_collect().await?;
         let slots = clients.iter().flat_map(|(number, client)| {
             (0..args.outstanding).map(move |slot| (client, *number, slot))
         });
+
         if part.is_writer() {
             let client = self.connect(0).await?;
             part.begin().await;
@@ -124,6 +129,7 @@ impl Etcd<'_> {
                 .map(|(client, number, slot)| self.repeat(client, run.slot(number, slot), &tally));
             loops.collect::<FuturesUnordered<_>>().count().await;
         }
+
         Ok(tally.into_inner())
     }
 

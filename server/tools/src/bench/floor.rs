@@ -70,6 +70,7 @@ fn loopback() -> io::Result<f64> {
         }
         Ok(())
     });
+
     let mut here = TcpStream::connect(address)?;
     here.set_nodelay(true)?;
     let mut message = [1; 64];
@@ -80,6 +81,7 @@ fn loopback() -> io::Result<f64> {
         here.read_exact(&mut message)?;
         times.push(started.elapsed().as_secs_f64() * 1e6);
     }
+
     drop(here);
     echo.join().map_err(|_| io::Error::other("the echo thread ended early"))??;
     Ok(median(times))

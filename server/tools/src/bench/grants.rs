@@ -42,6 +42,7 @@ pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
     let measured = block_on(prepare(globals, count)).and_then(|()| measure(globals, args));
     block_on(clean_up(globals, count, before))?;
     let pairs = measured?;
+
     let total = |mode: usize, value: fn(&Window) -> f64| {
         pairs.iter().map(|pair| value(&pair[mode])).sum::<f64>()
     };
@@ -58,6 +59,7 @@ pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
         "ratio": ratio,
         "ratio_standard_error": error,
     });
+
     if !args.pids.is_empty() {
         let micros = |mode| {
             rounded(

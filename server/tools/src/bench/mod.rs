@@ -180,6 +180,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
     if let Some(count) = args.devices {
         return devices::run(globals, &args, count);
     }
+
     let of_recipe = matches!(args.load, Load::Lock | Load::Elect | Load::Queue | Load::Call);
     let before = floor::measure(&args.dir)?;
     let tally = match args.protocol {
@@ -198,6 +199,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
         Protocol::Native => native::run(globals, &args)?,
     };
     let after = floor::measure(&args.dir)?;
+
     let micros = |quantile: f64| tally.latency.value_at_quantile(quantile) as f64 / 1e3;
     let ops = tally.latency.len();
     let rate = ops as f64 / tally.seconds;
@@ -222,12 +224,14 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
         "bench_cpu_seconds": rounded(tally.own_cpu),
         "processes": tally.processes,
     });
+
     if let Some(fields) = report.as_object_mut().filter(|_| of_recipe) {
         fields.insert("keys".into(), args.keys.into());
     }
     if let (Some(error), Some(fields)) = (&tally.first_error, report.as_object_mut()) {
         fields.insert("first_error".into(), Value::String(error.clone()));
     }
+
     globals.output().show(&report)?;
     match (ops, tally.first_error) {
         (0, Some(error)) => Err(Failure::failed(format!("not one operation succeeded: {error}"))),

@@ -107,6 +107,7 @@ impl Native<'_> {
         let tally = RefCell::new(Tally::new()?);
         let clients =
             if args.load == Load::Session { Vec::new() } else { self.open(&part).await? };
+
         if part.is_writer() {
             let client = self.connect(0).await?;
             part.begin().await;
@@ -133,6 +134,7 @@ impl Native<'_> {
             part.begin().await;
             loops.count().await;
         }
+
         join_all(clients.iter().map(|(_, client)| client.close())).await;
         Ok(tally.into_inner())
     }
@@ -168,6 +170,7 @@ impl Native<'_> {
         let run = self.run;
         let path = self.run.slot(number, slot);
         let key = self.key(number);
+
         let mut turn = 0u32;
         let mut started = Instant::now();
         while run.next() {

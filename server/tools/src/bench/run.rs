@@ -289,6 +289,7 @@ impl<'a> Run<'a> {
     ) {
         let watch_count = watches.len();
         let events_received = Cell::new(0);
+
         let listening: FuturesUnordered<_> = watches
             .iter_mut()
             .map(|watch| async {
@@ -301,6 +302,7 @@ impl<'a> Run<'a> {
                 }
             })
             .collect();
+
         let ending = async {
             until(&mut part.phase, Phase::Over).await;
             let deadline = Instant::now() + REPLY_TIMEOUT;
@@ -310,12 +312,14 @@ impl<'a> Run<'a> {
                 sleep(Duration::from_millis(5)).await;
             }
         };
+
         tokio::select! {
             // If all watches end early, wait for the end of the run anyway: the sets that follow
             // are counted as missed.
             () = async { listening.count().await; pending().await } => {}
             () = ending => {}
         }
+
         tally.borrow_mut().failed +=
             (self.sets() * watch_count).saturating_sub(events_received.get()) as u64;
     }
@@ -342,9 +346,11 @@ impl<'a> Run<'a> {
                 })
                 .collect();
             drop(ready);
+
             // A thread that can't prepare returns, and drops its sender.
             let all_ready = prepared.iter().count() == workers.len();
             let opened = opening.elapsed();
+
             let mut tally = Tally::new()?;
             let mut started = Instant::now();
             if all_ready {
@@ -357,11 +363,13 @@ impl<'a> Run<'a> {
                     let _ = phase.send(Phase::Running);
                     thread::sleep(warm_up);
                 }
+
                 let own = Usage::of(std::process::id());
                 let before: Vec<Usage> = args.pids.iter().map(|&pid| Usage::of(pid)).collect();
                 started = Instant::now();
                 self.measuring.store(true, Relaxed);
                 let _ = phase.send(Phase::Running);
+
                 match (self.meanwhile, args.count.filter(|_| args.load != Load::Hold)) {
                     (Some(work), _) => work(),
                     (None, None) => thread::sleep(Duration::from_secs(args.seconds)),
@@ -373,6 +381,7 @@ impl<'a> Run<'a> {
                         }
                     }
                 }
+
                 tally.seconds = started.elapsed().as_secs_f64();
                 // Events that are still on their way are counted, too.
                 self.measuring.store(args.load == Load::Watch, Relaxed);
@@ -383,6 +392,7 @@ impl<'a> Run<'a> {
                     tally.seconds = opened.as_secs_f64();
                 }
             }
+
             let end = Instant::now();
             self.running.store(false, Relaxed);
             let _ = phase.send(Phase::Over);
@@ -392,6 +402,7 @@ impl<'a> Run<'a> {
                     .map_err(|_| Failure::failed("a thread of the benchmark ended early"))??;
                 tally.add(part, end)?;
             }
+
             if let Some(last) = tally.last_success.filter(|_| args.load == Load::Watch) {
                 tally.seconds = last.saturating_duration_since(started).as_secs_f64();
             }

@@ -50,11 +50,13 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
         Failure::usage("ZooKeeper's protocol needs --target HOST:PORT, several servers with commas")
     })?;
     let target = Target::parse(target)?;
+
     // Ten thousand connections need more files than the usual limit of a thousand.
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
     // If the limit can't be raised, connecting fails with a clear error.
     let _ = rustix::process::setrlimit(rustix::process::Resource::Nofile, raised);
+
     let root = path::join(&target.root, &format!("bench-{}", std::process::id()));
     let run = &Run::new(args, &target.hosts, root);
     block_on(prepare(globals, &target, run))?;
@@ -128,6 +130,7 @@ async fn clean_up(globals: &Globals, target: &Target, root: &str) -> Outcome {
         }
         from = to;
     }
+
     paths.reverse();
     let deletes: Vec<Request> = paths
         .chunks(DELETES)
@@ -142,6 +145,7 @@ async fn clean_up(globals: &Globals, target: &Target, root: &str) -> Outcome {
     for some in deletes.chunks(16) {
         client.request(some).await?;
     }
+
     client.close().await;
     Ok(())
 }
@@ -160,6 +164,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         loops.count().await;
         return Ok(tally.into_inner());
     }
+
     if args.load == Load::Lock {
         let opening = mine
             .map(|number| async move { Ok((number, contend::connect(run.hosts, number).await?)) });
@@ -179,6 +184,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         closing.count().await;
         return Ok(tally.into_inner());
     }
+
     let opening = mine.map(|client| LoadClient::open(run, client, &tally));
     let opened: Vec<Outcome<LoadClient<'_>>> =
         futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
@@ -187,6 +193,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         Load::Watch if part.is_writer() => Some(LoadClient::connect(run, 0, &tally).await?),
         _ => None,
     };
+
     part.begin().await;
     let timed_out = async {
         until(&mut part.phase, Phase::Over).await;
@@ -207,6 +214,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
             () = timed_out => {}
         }
     }
+
     lanes.iter().for_each(LoadClient::count_missing);
     // Requests may still be open here. If a session can't be closed, the server closes it after its
     // timeout.
@@ -271,6 +279,7 @@ impl<'a> LoadClient<'a> {
         let timeout_ms =
             if run.args.load == Load::Hold { HELD_TIMEOUT_MS } else { SESSION_TIMEOUT_MS };
         let mut session = Session { timeout_ms, ..Session::default() };
+
         let named = |error: io::Error| {
             Failure::new(
                 Exit::Unreachable,
@@ -280,6 +289,7 @@ impl<'a> LoadClient<'a> {
         let opened = timeout(3 * REPLY_TIMEOUT, Connection::open(&run.hosts[host], &mut session));
         let connection =
             opened.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(named)?;
+
         let sent = VecDeque::new();
         let slots = Vec::new();
         Ok(Self {
@@ -331,6 +341,7 @@ impl<'a> LoadClient<'a> {
             }
             Load::Create | Load::Session | Load::Lock | Load::Elect | Load::Queue | Load::Call => {}
         }
+
         let prepared = timeout(3 * REPLY_TIMEOUT, async {
             while !lane.sent.is_empty() {
                 lane.connection.exchange().await?;
@@ -353,6 +364,7 @@ impl<'a> LoadClient<'a> {
                 run.hosts[lane.host]
             ))
         })?;
+
         Ok(lane)
     }
 
@@ -437,12 +449,14 @@ impl<'a> LoadClient<'a> {
             if header.xid == xid::NOTIFICATION || header.xid == xid::PING {
                 continue;
             }
+
             let sent = self.expected(header.xid)?;
             self.session.last_zxid = self.session.last_zxid.max(header.zxid);
             if !sent.counts {
                 self.sync_error = header.error;
                 continue;
             }
+
             if measuring {
                 counted += 1;
                 let mut tally = self.tally.borrow_mut();
@@ -453,11 +467,13 @@ impl<'a> LoadClient<'a> {
                     error => tally.failed(error_text(error)),
                 }
             }
+
             self.sync_error = 0;
             if self.sends_more() {
                 self.send_request(now);
             }
         }
+
         if counted > 0 && self.run.args.load != Load::Watch {
             self.run.count(counted);
         }

@@ -83,6 +83,7 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let done = Done::default();
     let result = copy(globals, args, job, &client, &done).await;
     client.close().await;
+
     let output = globals.output();
     let seconds = started.elapsed().as_secs_f64();
     if output.is_json() {
@@ -162,6 +163,7 @@ async fn follow(
         write: true,
         differences_max: 0,
     };
+
     let mut attempts = 0;
     loop {
         let connection = pass.source.connection();
@@ -178,11 +180,13 @@ async fn follow(
             }
             found => found?,
         };
+
         count(done, &pass, &found, first);
         if pass.source.connection() != connection {
             // The watch was lost with the connection.
             continue;
         }
+
         bar.finish_and_clear();
         if !done.copied.replace(true) {
             Note { phase: Phase::Copied, ..job.note.clone() }.write(client).await?;
@@ -195,6 +199,7 @@ async fn follow(
         if args.once {
             return found.carried();
         }
+
         attempts = 0;
         let pause = if watching { args.sweep } else { args.sweep.min(SWEEP_WITHOUT_WATCH) };
         let sweep_at = Instant::now() + pause.max(begun.elapsed() * REST);
@@ -213,6 +218,7 @@ async fn follow(
                 pass.source.come_back().await?;
                 break;
             };
+
             let mut dirty = BTreeSet::new();
             for path in paths {
                 // The parent as well, because its counter for sequential children may have changed.
@@ -226,6 +232,7 @@ async fn follow(
                 }
                 found => count(done, &pass, &found?, false),
             }
+
             if pass.source.connection() != connection {
                 break;
             }

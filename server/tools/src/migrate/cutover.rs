@@ -66,10 +66,12 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
             return Err(Failure::new(Exit::NotFound, text));
         }
     }
+
     let mut source = Source::connect(globals, job, args.patience).await?;
     let watching = source.watch(&job.source.root).await?;
     let (found, seen) = compare(globals, job, &mut source, client, true).await?;
     found.carried()?;
+
     globals.output().remark(&format!(
         "checking for {} s whether the source still changes",
         args.settle.as_secs_f64()
@@ -77,6 +79,7 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
     if let Some(path) = watch_for_change(job, &mut source, watching, &seen, args.settle).await? {
         return Err(still_changes(&path));
     }
+
     let (found, seen) = compare(globals, job, &mut source, client, false).await?;
     if found.different > 0 {
         show_findings(globals, &found)?;
@@ -85,10 +88,12 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
     if let Some(path) = watch_for_change(job, &mut source, watching, &seen, Duration::ZERO).await? {
         return Err(still_changes(&path));
     }
+
     // Last, so that no quota can prevent an earlier step.
     let quotas = set_quotas(globals, job, &mut source, client).await?;
     Note { phase: Phase::CutOver, ..job.note.clone() }.write(client).await?;
     source.close().await;
+
     let endpoints = context::endpoints(globals)?;
     let output = globals.output();
     if output.is_json() {
@@ -102,6 +107,7 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
             "at": job.note.at,
         }));
     }
+
     let chroot = if job.note.at == "/" {
         String::new()
     } else {
@@ -171,6 +177,7 @@ async fn watch_for_change(
             return Ok(Some(path));
         }
     }
+
     let strict = !watching || source.connection() != connection;
     let paths: Vec<String> = seen.keys().cloned().collect();
     first_changed(job, source, seen, &paths, strict).await
@@ -223,6 +230,7 @@ async fn set_quotas(
                 .remark(&format!("the quota of {path} is left behind: the root has none here"));
             continue;
         };
+
         let home = format!("/zookeeper/quota{place}");
         client.ensure_path(&home).await?;
         let limits = format!("{home}/zookeeper_limits");
@@ -234,6 +242,7 @@ async fn set_quotas(
         ];
         client.multi(steps).await?;
         set += 1;
+
         let quota = client.quota(&place).await?;
         let over = |used: u64, limit: Option<u64>| limit.is_some_and(|limit| used > limit);
         if over(quota.count, quota.limits.count_hard) || over(quota.bytes, quota.limits.bytes_hard)
@@ -259,6 +268,7 @@ fn show_findings(globals: &Globals, found: &Findings) -> Outcome {
             "stuck": found.stuck,
         }));
     }
+
     if found.different == 0 {
         return output
             .line(&format!("{} znodes with {} bytes; nothing differs", found.znodes, found.bytes));

@@ -137,6 +137,7 @@ impl Job {
                 "/zookeeper belongs to the servers themselves and is not moved",
             ));
         }
+
         let mut ttls = Vec::new();
         for text in &args.ttl {
             let parsed = text
@@ -147,10 +148,12 @@ impl Job {
             })?;
             ttls.push((path.to_owned(), u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
         }
+
         for path in args.container.iter().chain(ttls.iter().map(|(path, _)| path)) {
             valid(path.strip_suffix("/*").filter(|path| !path.is_empty()).unwrap_or(path))?;
         }
         args.skip.iter().try_for_each(|path| valid(path))?;
+
         let mut skip = args.skip.clone();
         skip.sort();
         let note = Note {

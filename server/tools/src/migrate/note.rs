@@ -110,6 +110,7 @@ impl Note {
                 self.at
             ));
         }
+
         for (what, then, now) in [
             ("the source", &self.source, &other.source),
             ("--skip", &self.skip.join(" "), &other.skip.join(" ")),
@@ -137,6 +138,7 @@ impl Note {
         let path = format!("{}-running", self.path());
         client.ensure_path(HOME).await?;
         let who = format!("process {}", std::process::id());
+
         let started = Instant::now();
         let mut logged = false;
         loop {
@@ -145,6 +147,7 @@ impl Note {
                 Err(error) if error.code() == Code::NodeExists => {}
                 Err(error) => return Err(error.into()),
             }
+
             if started.elapsed() > LOCK_PATIENCE {
                 return Err(Failure::new(
                     Exit::Conflict,

@@ -182,6 +182,7 @@ impl Pass<'_> {
                     }
                 }
             }
+
             let mut removed = 0;
             for path in deleted {
                 removed += u64::from(self.remove(path).await?);
@@ -191,6 +192,7 @@ impl Pass<'_> {
             all.stuck.extend(found.stuck);
             all.unreadable.extend(found.unreadable);
         }
+
         all.znodes = self.seen.len() as u64;
         Ok(all)
     }
@@ -216,6 +218,7 @@ impl Pass<'_> {
         if self.seen.remove(path).is_none() {
             return Ok(false);
         }
+
         // The range ends at `0`, the character after `/`.
         let below: Vec<String> = self
             .seen
@@ -225,6 +228,7 @@ impl Pass<'_> {
         for path in &below {
             self.seen.remove(path);
         }
+
         if let Some(place) = self.job.place(path) {
             Writer::new(self.client).delete_tree(&place).await?;
         }
@@ -239,10 +243,12 @@ impl Pass<'_> {
         // For each path, whether the cluster is known not to have it.
         let mut waiting: Vec<(String, bool)> =
             waiting.into_iter().map(|path| (path, false)).collect();
+
         while !waiting.is_empty() {
             let chunk = waiting.split_off(waiting.len().saturating_sub(CHUNK));
             let paths: Vec<String> = chunk.iter().map(|(path, _)| path.clone()).collect();
             let found = self.source.read(self.job, &paths).await?;
+
             let places: Vec<String> =
                 paths.iter().map(|path| self.job.place(path).unwrap_or_default()).collect();
             let present: Vec<String> = chunk
@@ -252,6 +258,7 @@ impl Pass<'_> {
                 .map(|(_, place)| place.clone())
                 .collect();
             let mut there = target::read(self.client, &present).await?.into_iter();
+
             for (((path, absent), place), found) in chunk.into_iter().zip(&places).zip(found) {
                 let there = if absent { None } else { there.next().flatten() };
                 let znode = match found {
@@ -273,6 +280,7 @@ impl Pass<'_> {
                         continue;
                     }
                 };
+
                 if let Some(why) = znode.obstacle(place) {
                     findings.stuck.insert(path, why);
                     continue;
@@ -281,12 +289,14 @@ impl Pass<'_> {
                 findings.bytes += znode.data.as_ref().map_or(0, |data| data.len() as u64);
                 self.compare_one(&path, place, &znode, there.as_ref(), &mut writer, &mut findings)
                     .await?;
+
                 let counted = there.as_ref().map_or(0, |there| created(&there.stat));
                 if znode.created()
                     > counted.max(if self.write { znode.children.len() as u32 } else { 0 })
                 {
                     counters.push((path.clone(), place.clone(), znode.created(), counted));
                 }
+
                 let absent = there.is_none();
                 for name in znode.children.iter().rev() {
                     let child = path::join(&path, name);
@@ -298,6 +308,7 @@ impl Pass<'_> {
             }
             self.bar.inc(paths.len() as u64);
         }
+
         // After the children, because creating a child raises the counter, too.
         for (path, place, source, cluster) in counters {
             if self.write {
@@ -349,6 +360,7 @@ impl Pass<'_> {
             };
             return writer.step(place, Step::Create(create)).await;
         };
+
         let mut changed = false;
         if there.data != znode.data {
             changed = true;
@@ -366,6 +378,7 @@ impl Pass<'_> {
                 );
             }
         }
+
         if there.acl != znode.acl {
             changed = true;
             if self.write {
@@ -378,6 +391,7 @@ impl Pass<'_> {
             }
         }
         findings.changed += u64::from(changed && self.write);
+
         for name in &there.children {
             // The names include ephemeral znodes of the source. Those are handled when they are
             // read.

@@ -68,6 +68,7 @@ impl Source {
                 format!("{}: no server answers within {limit:?}; check the address", job.source);
             Failure::new(Exit::Unreachable, text)
         })??;
+
         let mut source = Self { client };
         source.catch_up(&job.source.root).await?;
         match source
@@ -212,6 +213,7 @@ impl Source {
                     return Err(Failure::failed("the source returned an answer of another kind"));
                 }
             };
+
             let limited = folder[HOME.len()..].to_owned();
             for name in names {
                 let path = path::join(&folder, &name);
@@ -237,6 +239,7 @@ impl Source {
                 }
             }
         }
+
         quotas.sort();
         Ok(quotas)
     }
@@ -313,6 +316,7 @@ impl Znode {
                 limits::ACL_MAX_ENTRIES
             ));
         }
+
         self.acl.iter().find_map(|entry| {
             let scheme = entry.identity.scheme.as_str();
             let id = entry.identity.id.as_str();

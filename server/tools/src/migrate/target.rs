@@ -54,6 +54,7 @@ async fn read_one(client: &Client, path: &str) -> Result<Option<There>, Error> {
         (Err(error), _) | (_, Err(error)) if error.code() == Code::NoNode => return Ok(None),
         (node, acl) => (node?, acl?.0),
     };
+
     let mut children = Vec::new();
     if node.stat.num_children > 0 {
         let mut entries = client.children(path).with_stat().stream();
@@ -68,6 +69,7 @@ async fn read_one(client: &Client, path: &str) -> Result<Option<There>, Error> {
             }
         }
     }
+
     Ok(Some(There { data: node.data, acl, stat: node.stat, children }))
 }
 
@@ -93,6 +95,7 @@ fn failure(path: &str, error: &Error) -> Failure {
         }
         _ => format!("{path}: {error}"),
     };
+
     let exit = match error.code() {
         Code::NodeExists | Code::NoNode | Code::NotEmpty => Exit::Conflict,
         code => exit_of(code),
@@ -200,11 +203,13 @@ impl<'a> Writer<'a> {
                 failure(paths.get(at).map_or("", String::as_str), &error)
             })
         });
+
         // Polling it here sends the write now, after all earlier writes and before the next one.
         match futures::poll!(&mut flying) {
             std::task::Poll::Ready(done) => done?,
             std::task::Poll::Pending => self.flying.push(flying),
         }
+
         while self.flying.len() >= ENTRIES_AT_ONCE {
             if let Some(done) = self.flying.next().await {
                 done?;

@@ -132,6 +132,7 @@ impl Client {
         let mut answers = Vec::with_capacity(requests.len());
         let mut sent = 0;
         let first = self.xid;
+
         while answers.len() < requests.len() {
             while sent < requests.len() && sent - answers.len() < WINDOW {
                 self.xid = if self.xid == i32::MAX { 1 } else { self.xid + 1 };
@@ -139,6 +140,7 @@ impl Client {
                 connection.push(self.xid, request.op(), |out| request.encode(out));
                 sent += 1;
             }
+
             timeout(self.timeout, connection.exchange()).await??;
             self.last_contact = Instant::now();
             while let Some(frame) = connection.next_frame()? {
@@ -152,10 +154,12 @@ impl Client {
                     xid::PING => continue,
                     _ => {}
                 }
+
                 let request = requests.get(answers.len()).filter(|_| answers.len() < sent);
                 let request = request.filter(|_| header.xid == nth_after(first, answers.len() + 1));
                 let request =
                     request.ok_or_else(|| invalid("a reply arrived without a request"))?;
+
                 self.session.last_zxid = self.session.last_zxid.max(header.zxid);
                 answers.push(match header.error {
                     0 => Ok(Response::decode(request.op(), &mut reader).map_err(invalid)?),
@@ -187,6 +191,7 @@ impl Client {
             if let Some(event) = self.events.pop_front() {
                 return Ok(Some(event));
             }
+
             if self.last_contact.elapsed() >= third
                 && pinged.is_none_or(|at: Instant| at.elapsed() >= third)
             {
@@ -196,6 +201,7 @@ impl Client {
                 connection.push(xid::PING, op::PING, |_| {});
                 pinged = Some(Instant::now());
             }
+
             let next_ping = pinged.unwrap_or(self.last_contact) + third;
             let deadline = until.min(next_ping.into());
             match timeout_at(deadline, connection.exchange()).await {
@@ -203,6 +209,7 @@ impl Client {
                 Err(_) if tokio::time::Instant::now() >= until => return Ok(None),
                 Err(_) => continue,
             }
+
             (self.last_contact, pinged) = (Instant::now(), None);
             while let Some(frame) = connection.next_frame()? {
                 let mut reader = Reader::new(&frame);
@@ -232,11 +239,13 @@ impl Client {
                     Err(ConnectError::Denied(failure)) => return Err(failure),
                     Err(ConnectError::Lost(error)) => error,
                 };
+
             if error.kind() == io::ErrorKind::NotConnected {
                 // The session has expired during the interruption. Nothing of it is needed, so a
                 // new one is opened.
                 self.session.id = 0;
             }
+
             self.host += 1;
             tried += 1;
             if tried >= self.target.hosts.len() && started.elapsed() >= self.patience {
@@ -255,6 +264,7 @@ impl Client {
                 Request::Auth { kind: 0, scheme: scheme.clone(), auth: secret.clone().into() };
             connection.push(xid::AUTH, op::AUTH, |out| request.encode(out));
         }
+
         let mut left = self.credentials.len();
         while left > 0 {
             let Some(header) = connection.take_header()? else {
@@ -271,6 +281,7 @@ impl Client {
             }
             left -= 1;
         }
+
         (self.connection, self.last_contact) = (Some(connection), Instant::now());
         self.connections += 1;
         Ok(())

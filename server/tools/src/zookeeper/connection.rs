@@ -58,6 +58,7 @@ impl Connection {
         let stream = Resolver::system().connect(host).await?;
         stream.set_nodelay(true)?;
         let mut connection = Self { stream, input: BytesMut::new(), output: BytesMut::new() };
+
         let password = match session.id {
             0 => Bytes::from_static(&[0; PASSWORD_BYTES]),
             _ => session.password.clone(),
@@ -73,6 +74,7 @@ impl Connection {
         };
         request.encode(&mut connection.output);
         end_frame(&mut connection.output, at);
+
         let frame = loop {
             connection.exchange().await?;
             if let Some(frame) = connection.next_frame()? {
@@ -83,6 +85,7 @@ impl Connection {
         if reply.session == 0 {
             return Err(io::Error::new(io::ErrorKind::NotConnected, "the session is over"));
         }
+
         (session.id, session.password, session.timeout_ms) =
             (reply.session, reply.password, reply.timeout_ms);
         Ok(connection)
@@ -152,6 +155,7 @@ impl Connection {
         if self.input.len() < 4 + length {
             return Ok(None);
         }
+
         self.input.advance(4);
         let mut header = &self.input[..HEADER_BYTES];
         let header =

@@ -24,13 +24,16 @@ async fn main() -> Result<()> {
     };
     let first: u32 = first.parse()?;
     let count: u32 = count.parse()?;
+
     let mut clients = Vec::new();
     for _ in 0..count {
         clients.push(Client::builder().never_reopen().connect(target).await?);
     }
+
     println!("ready");
     std::io::stdout().flush()?;
     BufReader::new(stdin()).read_line(&mut String::new()).await?;
+
     let mut members = JoinSet::new();
     for (number, client) in (first..).zip(clients) {
         members.spawn(follow_orders(client, format!("m{number}")));

@@ -129,6 +129,7 @@ impl Crowd {
             call(holder.clone(), "queue", "take", json!({"key": name, "visibility-ms": 3_600_000}))
                 .await?;
         }
+
         call(
             holder.clone(),
             "assignment",

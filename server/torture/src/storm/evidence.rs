@@ -81,11 +81,13 @@ pub(crate) fn check_log(log: &[Entry], limit: u64) -> Result<()> {
         }
         greatest = greatest.max(*token);
     }
+
     // An owner that wrote twice under one token held the grant all the time in between.
     let mut last: BTreeMap<(u64, &str), usize> = BTreeMap::new();
     for (at, entry) in log.iter().enumerate() {
         last.insert((entry.token, &entry.owner), at);
     }
+
     let mut holders: BTreeMap<(u64, &str), u64> = BTreeMap::new();
     for (at, entry) in log.iter().enumerate() {
         let holder = (entry.token, entry.owner.as_str());
@@ -164,6 +166,7 @@ impl Evidence {
                 lost.expect("looked at")
             );
         }
+
         let total: u64 = self.parties.values().map(|(total, _)| total).sum();
         for (client, (own, passed)) in &self.parties {
             let others = total - own;
@@ -197,6 +200,7 @@ impl Evidence {
             ensure!(letters.insert(letter.as_str()), "item {letter} is two dead letters");
             ensure!(self.items.contains_key(letter), "dead letter {letter} was never put");
         }
+
         for (name, item) in &self.items {
             let Item { put, ids, acked, maybe_acked } = item;
             let is_dead_letter = letters.contains(name.as_str());

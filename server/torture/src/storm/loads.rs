@@ -215,6 +215,7 @@ impl Worker {
             "a grant of the {:?} has no path that a guard can look at",
             self.kind
         );
+
         let entry = Entry {
             token,
             owner: owner.clone(),
@@ -222,6 +223,7 @@ impl Worker {
             weight: *weight,
             number: self.next(),
         };
+
         let mut steps: Vec<Step> = paths
             .iter()
             .map(|path| step::guard(path, quorate_client::model::Zxid(token)))
@@ -290,6 +292,7 @@ impl Worker {
         if shared {
             lock = lock.shared();
         }
+
         let guard = if self.chance(8) {
             match outcome(lock.try_acquire().await)? {
                 Outcome::Done(Some(guard)) => guard,
@@ -300,9 +303,11 @@ impl Worker {
             let Outcome::Done(guard) = outcome(lock.acquire().await)? else { return Ok(false) };
             guard
         };
+
         let owner = self.next().to_string();
         let mut hold = Hold { logs, owner, exclusive: !shared, weight: 1 };
         let mut there = self.trace(&guard, &hold).await?;
+
         if !shared && self.chance(4) {
             // If the outcome is unknown, the client may hold the lock in either mode, so it writes
             // no more.
@@ -311,11 +316,13 @@ impl Worker {
                 _ => return Ok(false),
             }
         }
+
         if self.chance(8) {
             let other = self.client.lock(logs[0]);
             // Takes the lock from its current holder; if that is this client, its next write fails.
             outcome(other.take_away("the storm", None).await)?;
         }
+
         there &= self.trace(&guard, &hold).await?;
         Ok(self.give_back(guard, &hold).await? && there)
     }
@@ -335,6 +342,7 @@ impl Worker {
             };
             guard
         };
+
         let owner = self.next().to_string();
         let hold = Hold { logs: &["semaphore"], owner, exclusive: false, weight };
         let there = self.trace(&guard, &hold).await? && self.trace(&guard, &hold).await?;
@@ -346,6 +354,7 @@ impl Worker {
             self.client.election("e").id(format!("c-{}", self.id)).priority(self.random.below(3));
         let election = election.data(json!({"client": self.id})).timeout(WAIT);
         let Outcome::Done(guard) = outcome(election.campaign().await)? else { return Ok(false) };
+
         let owner = self.next().to_string();
         let hold = Hold { logs: &["election"], owner, exclusive: true, weight: 1 };
         let mut there = self.trace(&guard, &hold).await?;
@@ -356,6 +365,7 @@ impl Worker {
             );
         }
         there &= self.trace(&guard, &hold).await?;
+
         if self.chance(3)
             && let Outcome::Done(candidates) = outcome(election.candidates().await)?
             && let Some(next) = candidates.first()
@@ -376,6 +386,7 @@ impl Worker {
             self.write_stale(guard.paths(), guard.token().0, &hold).await?;
             return Ok(there);
         }
+
         Ok(self.give_back(guard, &hold).await? && there)
     }
 
@@ -390,6 +401,7 @@ impl Worker {
                 if self.random.below(5) == 0 { put.delay(Duration::from_millis(200)) } else { put }
             })
             .collect();
+
         self.note().items.extend(names.iter().map(|name| (name.clone(), Default::default())));
         let queue = self.client.queue("q").timeout(MEET).visibility(VISIBILITY);
         let put = match outcome(queue.put_all(puts).await)? {
@@ -406,6 +418,7 @@ impl Worker {
         for name in &names {
             self.note().items.entry(name.clone()).or_default().put = put;
         }
+
         let Outcome::Done(jobs) = outcome(queue.take_batch(4).await)? else { return Ok(false) };
         for job in jobs {
             let name = job.data().as_str().context("an item that nobody put")?.to_owned();
@@ -417,6 +430,7 @@ impl Worker {
                     .with_context(|| format!("item {name} was never put"))?;
                 item.ids.insert(job.id().to_owned());
             }
+
             if self.chance(10) {
                 outcome(job.extend().await)?;
             }
@@ -493,17 +507,20 @@ impl Worker {
             1 => member = member.takeover(),
             _ => {}
         }
+
         // Half of the workers join under a name of their own, the others compete for the same
         // member.
         let own = self.chance(2);
         if own {
             member = group.member(format!("w-{}", self.id)).grace(Duration::from_millis(500));
         }
+
         let (guard, _) = match outcome(member.join().await)? {
             Outcome::Done(joined) => joined,
             Outcome::Not(Code::Conflict) => return Ok(true),
             _ => return Ok(false),
         };
+
         if own {
             outcome(member.meta(json!({"at": self.count})).update().await)?;
             return Ok(if self.chance(2) {
@@ -513,6 +530,7 @@ impl Worker {
                 matches!(outcome(guard.release().await)?, Outcome::Done(()))
             });
         }
+
         // One session is one member, however often it joins.
         let SessionId(session) = guard.session();
         let hold =

@@ -101,6 +101,7 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
         "clients: {} given, two at least: barriers are for two",
         settings.clients
     );
+
     let mut random = Random::new(settings.seed);
     let dir = &settings.dir;
     let mut cluster =
@@ -109,10 +110,12 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
     let admin = Admin::new(&cluster.target())?.timeout(STALL);
     admin.standard_recipes().await.context("the standard recipes were not installed")?;
     let members = member_ids(&admin).await?;
+
     let client = connect(&cluster.target()).await?;
     loads::prepare(&client).await?;
     crowd::prepare(&client).await?;
     client.close().await;
+
     let mut load = Load::start(settings, &cluster.target())?;
     let mut storm = Storm::default();
     for round in 0..settings.rounds {
@@ -134,17 +137,21 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
         cluster.check_alive()?;
         storm.rounds += 1;
     }
+
     load.wait_for_progress(2).await.context("after the last round, all nodes are up")?;
     let belief = load.belief.clone();
     let (watching, evidence) = load.stop(&mut storm).await?;
+
     let client = connect(&cluster.target()).await?;
     finish(&client, &evidence, &mut storm).await?;
     settled(&client, &belief).await?;
     client.close().await;
     watching.stop().await?;
+
     same_everywhere(&admin, &members).await?;
     nothing_is_left(&admin, &cluster.target()).await?;
     cluster.check_alive()?;
+
     for node in 0..NODES {
         let log = cluster.log(node)?;
         ensure!(
@@ -171,6 +178,7 @@ impl Load {
             evidence: evidence.clone(),
             belief: Default::default(),
         };
+
         let client = |id: u32| {
             // Some session timeouts are shorter than a restart of all nodes, others are longer.
             let timeout = Duration::from_secs(if id.is_multiple_of(2) { 5 } else { 30 });
@@ -180,6 +188,7 @@ impl Load {
                 .timeout(timeout)
                 .connect_lazy(target)
         };
+
         let mut id = 0;
         for kind in KINDS {
             let progress = Arc::new(Progress::default());
@@ -194,6 +203,7 @@ impl Load {
             }
             load.workers.push((kind, progress));
         }
+
         let mut observer = || {
             let progress = Arc::new(Progress::default());
             load.observers.push(progress.clone());
@@ -282,6 +292,7 @@ async fn fault(
     let kind = if round < 4 { u64::from(round) } else { random.below(4) };
     let leader = leader(cluster).await?;
     let other = (leader + 1 + random.below(2) as usize) % NODES;
+
     match kind {
         0 | 1 => {
             let down = if kind == 0 { leader } else { other };
@@ -404,6 +415,7 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
             last = created;
             log.push(std::str::from_utf8(&child.data.unwrap_or_default())?.parse()?);
         }
+
         let limit = match name {
             "semaphore" => PERMITS,
             "barrier" => 2,
@@ -413,6 +425,7 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
         storm.guarded += log.len();
         logs.insert(name.to_owned(), log);
     }
+
     drain(client, evidence).await?;
     let number = client.counter("n").get().await?.unwrap_or(0);
     let value =
@@ -424,6 +437,7 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
         .iter()
         .map(|letter| name_of(&letter.data))
         .collect();
+
     let evidence = lock_any(evidence);
     evidence.check(&logs)?;
     evidence.check_sum("number", number)?;
@@ -455,6 +469,7 @@ async fn drain(client: &Client, evidence: &Mutex<Evidence>) -> Result<()> {
             item.ids.insert(id);
             item.acked += 1;
         }
+
         let stats = queue.stats().await?;
         if stats.ready + stats.delayed + stats.in_flight == 0 {
             return Ok(());
@@ -493,6 +508,7 @@ async fn same_everywhere(admin: &Admin, members: &[u64]) -> Result<()> {
             .iter()
             .map(|member| (member.digest_zxid, member.digest.as_str()))
             .collect();
+
         if status.members.iter().all(|member| member.reachable)
             && all.windows(2).all(|two| two[0].0 == two[1].0)
         {
@@ -533,6 +549,7 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
                 instance.last_fault
             );
         }
+
         let busy = instances
             .iter()
             .find(|instance| instance.parked + instance.pending > 0)
@@ -546,6 +563,7 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
                 Err(error) => return Err(error.into()),
             }
         }
+
         if busy.is_none() && left.is_empty() {
             client.close().await;
             return Ok(());

@@ -34,6 +34,7 @@ pub(crate) async fn semaphore(client: Client, progress: Arc<Progress>) -> Result
                 state.limit
             );
         }
+
         if let Outcome::Done(holders) = outcome(semaphore.holders().await)? {
             let permits: u64 = holders.iter().filter_map(|holder| holder.permits).sum();
             ensure!(permits <= PERMITS, "{permits} permits of {PERMITS} are held: {holders:?}");
@@ -41,6 +42,7 @@ pub(crate) async fn semaphore(client: Client, progress: Arc<Progress>) -> Result
         }
         sleep(PAUSE).await;
     }
+
     client.close().await;
     Ok(())
 }
@@ -59,6 +61,7 @@ pub(crate) async fn election(client: Client, progress: Arc<Progress>) -> Result<
             let Some(item) = item else { break };
             let Outcome::Done(state) = outcome(item)? else { break };
             let Some(leader) = state.leader else { continue };
+
             ensure!(
                 leader.token >= last,
                 "the leader of {} was reported after that of {last}",
@@ -69,6 +72,7 @@ pub(crate) async fn election(client: Client, progress: Arc<Progress>) -> Result<
         }
         sleep(PAUSE).await;
     }
+
     client.close().await;
     Ok(())
 }
@@ -90,6 +94,7 @@ pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belie
             let Outcome::Done(change) = outcome(item).context("the group's observer")? else {
                 break;
             };
+
             let mut belief = lock_any(&belief);
             match change {
                 Change::Members(members) => {
@@ -115,6 +120,7 @@ pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belie
         }
         sleep(PAUSE).await;
     }
+
     client.close().await;
     Ok(())
 }
