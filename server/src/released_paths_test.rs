@@ -2,6 +2,7 @@
 //! at its path.
 
 #![expect(unused_imports, reason = "the imports are the check")]
+#![allow(deprecated, reason = "a renamed module keeps its old path")]
 
 use crate::{
     access as _, audit as _, auth as _,

@@ -1,7 +1,7 @@
 //! The commands for znodes: get, set, create, rm, deleteall, ls, tree, stat, sync and whoami.
 //!
 //! Names and behaviour are those of zkCli if it has the command. If `import` has stored a large
-//! file in parts, `get` returns the complete file, and listings omit the parts (`parts.rs`). Not
+//! file in parts, `get` returns the complete file, and listings omit the parts (`large_files.rs`). Not
 //! here: editing in place, copying, searching.
 
 use std::{
@@ -19,9 +19,8 @@ use serde_json::{Value, json};
 use crate::{
     Globals, access, acl, connect, duration,
     exit::{Failure, Outcome},
-    files,
+    files, large_files,
     output::{self, id},
-    parts,
     recipes::{self, signals::Signals},
 };
 
@@ -202,9 +201,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Get { path, raw, reading } => {
             let client = connect::reader(globals).await?;
             let node = read(client.get(&path), reading).await?;
-            let data = match parts::Manifest::read(node.bytes()) {
+            let data = match large_files::Manifest::read(node.bytes()) {
                 Some(manifest) if !raw => {
-                    Some(Bytes::from(parts::fetch(&client, &path, &manifest?).await?))
+                    Some(Bytes::from(large_files::fetch(&client, &path, &manifest?).await?))
                 }
                 _ => node.data,
             };
@@ -246,7 +245,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let mut rows = Vec::new();
             while let Some(entry) = entries.next().await {
                 let entry = entry?;
-                if entry.name == parts::HIDDEN && !all {
+                if entry.name == large_files::HIDDEN && !all {
                     continue;
                 }
                 rows.push(match entry.stat.filter(|_| long) {
@@ -414,7 +413,7 @@ async fn remove(globals: &Globals, path: &str, recursive: bool, version: i32) ->
             1
         };
         // Without the znode, the parts of a large file are useless.
-        parts::sweep(&client, path, None).await?;
+        large_files::sweep(&client, path, None).await?;
         Ok(count)
     };
 
@@ -498,7 +497,7 @@ async fn children(
     let mut found = Vec::new();
     while let Some(entry) = entries.next().await {
         let entry = entry?;
-        if all || entry.name != parts::HIDDEN {
+        if all || entry.name != large_files::HIDDEN {
             found.push((entry.name, entry.stat.map_or(0, |stat| stat.num_children)));
         }
     }

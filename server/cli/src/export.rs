@@ -26,7 +26,7 @@ use crate::{
     Globals, connect,
     exit::{Exit, Failure, Outcome},
     files::NewFile,
-    import, parts,
+    import, large_files,
     recipes::signals::unless_signalled,
 };
 
@@ -153,7 +153,7 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                 Err(error) => return Err(error.into()),
             };
 
-            if entry.name == parts::HIDDEN {
+            if entry.name == large_files::HIDDEN {
                 continue;
             }
             let path = path::join(&znode, &entry.name);
@@ -256,8 +256,8 @@ async fn write_file(
         file.write_all(piece).map_err(named)
     };
 
-    match parts::Manifest::read(data) {
-        Some(manifest) => parts::fetch_into(client, path, &manifest?, &mut append).await?,
+    match large_files::Manifest::read(data) {
+        Some(manifest) => large_files::fetch_into(client, path, &manifest?, &mut append).await?,
         None => append(data)?,
     }
     file.finish(target).map_err(named)?;

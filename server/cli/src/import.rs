@@ -34,7 +34,7 @@ use sha2::{Digest, Sha256};
 use crate::{
     Globals, connect,
     exit::{Exit, Failure, Outcome, exit_of},
-    parts::{self, Put},
+    large_files::{self, Put},
 };
 
 /// Files stored at the same time. This stays below the session's limit of 128 writes in flight,
@@ -278,7 +278,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 found.bad.push(format!("{}: the name is not UTF-8", file.display()));
                 continue;
             };
-            if name == parts::HIDDEN {
+            if name == large_files::HIDDEN {
                 found.bad.push(format!(
                     "{}: the name is reserved for parts of large files",
                     file.display()
@@ -357,7 +357,7 @@ async fn import(
                 let Some(item) = queue.pop_front() else { break };
                 let weight = usize::try_from(item.size)
                     .unwrap_or(usize::MAX)
-                    .min(parts::PART_BYTES * parts::PARTS_AT_ONCE);
+                    .min(large_files::PART_BYTES * large_files::PARTS_AT_ONCE);
                 (bytes_in_flight, number) = (bytes_in_flight + weight, number + 1);
                 cost.insert(number, weight);
                 let tag = number;
@@ -481,22 +481,22 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
             && !item.is_top;
         if was_file {
             client.submit_write(Write::Set { path: path.clone(), data: None, version: -1 }).await?;
-            parts::sweep(client, path, None).await?;
+            large_files::sweep(client, path, None).await?;
         }
         return Ok(Stored { bytes: 0, in_parts: false, replaced: was_file });
     }
 
     let local = |error: io::Error| Failure::failed(format!("{}: {error}", file.display()));
-    let small = if item.size <= parts::PART_BYTES as u64 {
+    let small = if item.size <= large_files::PART_BYTES as u64 {
         Some(fs::read(file).map_err(local)?)
     } else {
         None
     };
-    if let Some(data) = small.filter(|data| !parts::needed(data)) {
+    if let Some(data) = small.filter(|data| !large_files::needed(data)) {
         let bytes = data.len() as u64;
         let replaced = put(client, item, data.into()).await?;
         if replaced {
-            parts::sweep(client, path, None).await?;
+            large_files::sweep(client, path, None).await?;
         }
         return Ok(Stored { bytes, in_parts: false, replaced });
     }
@@ -508,14 +508,14 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         let mut data = vec![
             0;
             usize::try_from(manifest.part_bytes.min(manifest.size - from))
-                .unwrap_or(parts::PART_BYTES)
+                .unwrap_or(large_files::PART_BYTES)
         ];
         open.read_exact_at(&mut data, from).map_err(local)?;
         Ok(Bytes::from(data))
     };
 
     let stored = async {
-        parts::store(client, path, &manifest, part).await.map_err(|failure| Failure {
+        large_files::store(client, path, &manifest, part).await.map_err(|failure| Failure {
             text: format!("{}: {}", file.display(), failure.text),
             ..failure
         })?;
@@ -532,13 +532,13 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         Err(trouble) => {
             // A retry continues with the parts that are already stored.
             if !trouble.passes() {
-                parts::discard(client, path, &manifest).await?;
+                large_files::discard(client, path, &manifest).await?;
             }
             return Err(trouble);
         }
     };
 
-    parts::sweep(client, path, Some(&manifest)).await?;
+    large_files::sweep(client, path, Some(&manifest)).await?;
     Ok(Stored { bytes: manifest.size, in_parts: true, replaced })
 }
 
@@ -546,7 +546,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
 ///
 /// Errors: Conflict if the znode has children; those of the cluster.
 async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, ItemError> {
-    match parts::put(client, &item.path, data).await? {
+    match large_files::put(client, &item.path, data).await? {
         Put::Created => Ok(false),
         Put::Replaced => Ok(true),
         Put::HasChildren => {
@@ -561,14 +561,14 @@ async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, ItemErro
 }
 
 /// Returns size and hash of a file, without loading all of it into memory.
-fn measure(file: &Path) -> io::Result<parts::Manifest> {
+fn measure(file: &Path) -> io::Result<large_files::Manifest> {
     let mut open = File::open(file)?;
     let mut hash = Sha256::new();
     let mut size = 0;
     let mut piece = vec![0; 256 * 1024];
     loop {
         match open.read(&mut piece)? {
-            0 => return Ok(parts::Manifest::new(size, &hash.finalize())),
+            0 => return Ok(large_files::Manifest::new(size, &hash.finalize())),
             read => {
                 hash.update(&piece[..read]);
                 size += read as u64;
@@ -590,7 +590,7 @@ mod tests {
         fs::create_dir_all(top.join("b/empty")).expect("folders");
         fs::write(top.join("a"), b"x").expect("a file");
         fs::write(top.join("b/c"), b"").expect("a file");
-        fs::write(top.join(parts::HIDDEN), b"").expect("a file");
+        fs::write(top.join(large_files::HIDDEN), b"").expect("a file");
         fs::write(top.join("bell\u{7}"), b"").expect("a file");
         fs::write(top.join(std::ffi::OsStr::from_bytes(&[0x66, 0xff])), b"").expect("a file");
         std::os::unix::fs::symlink("/etc", top.join("link")).expect("a link");
@@ -673,6 +673,9 @@ mod tests {
         fs::write(&file, vec![7; 700_000]).expect("a file");
         let manifest = measure(&file).expect("readable");
         assert_eq!((manifest.size, manifest.count()), (700_000, 2));
-        assert_eq!(manifest, parts::Manifest::new(700_000, &Sha256::digest(vec![7; 700_000])));
+        assert_eq!(
+            manifest,
+            large_files::Manifest::new(700_000, &Sha256::digest(vec![7; 700_000]))
+        );
     }
 }

@@ -29,9 +29,15 @@ use output::Output;
 
 pub use quorate_cli::{
     Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export,
-    files, flags, import, output, part, parts, quota, session, txn, watch, zkcli,
+    files, flags, import, large_files, output, part, quota, session, txn, watch, zkcli,
 };
 pub use quorate_tools::{bench, migrate};
+
+/// The name of [`large_files`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `large_files`")]
+pub mod parts {
+    pub use quorate_cli::large_files::*;
+}
 
 /// The command line as a whole.
 #[derive(Clone, Debug, Parser)]

@@ -21,8 +21,8 @@ mod restore;
 mod serve;
 mod shell;
 mod stopped_recipes;
+mod subcommands;
 #[path = "../support/mod.rs"]
 mod support;
 mod torture;
 mod upgrade;
-mod verbs;

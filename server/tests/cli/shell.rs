@@ -1,7 +1,7 @@
 //! Tests the command line as scripts and operators use it: pipes, signals, files that have changed,
 //! names instead of ids.
 //!
-//! Not here: what each command does (`cli.rs`, `verbs.rs`, `recipes_cli.rs`).
+//! Not here: what each command does (`basics.rs`, `subcommands.rs`, `recipes_cli.rs`).
 
 use std::{
     fs,

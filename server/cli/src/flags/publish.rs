@@ -16,8 +16,8 @@ use super::{
 use crate::{
     Globals, connect,
     exit::{Exit, Failure, Outcome},
+    large_files,
     output::Output,
-    parts,
 };
 
 /// How often `set` starts again if the schema was changed or a document was removed at the same
@@ -211,7 +211,7 @@ async fn change_schema(output: Output, set: &Set, schema: Option<Bytes>) -> Outc
     };
 
     set.create_history().await?;
-    parts::put(&set.client, &path, schema).await?;
+    large_files::put(&set.client, &path, schema).await?;
 
     let state = set.state().await?;
     if let Some(document) = &state.document

@@ -25,9 +25,9 @@ use serde_json::json;
 
 use super::{
     Args, Job,
-    note::{Note, Phase},
     pass::{Findings, Pass},
     plan,
+    record::{Note, Phase},
     source::Source,
 };
 

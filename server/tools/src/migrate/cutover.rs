@@ -22,8 +22,8 @@ use serde_json::json;
 
 use super::{
     Args, Job, SHOWN_MAX, copy,
-    note::{Note, Phase},
     pass::{Difference, Findings, Pass, STATS, Seen},
+    record::{Note, Phase},
     source::Source,
 };
 

@@ -10,7 +10,7 @@
 //!
 //! All steps use the same comparison (`pass.rs`): a copy is a comparison that removes the
 //! differences. So every step can be repeated after any interruption. The only state is a note
-//! about the migration (`note.rs`), which is a znode of this cluster, so any machine can continue.
+//! about the migration (`record.rs`), which is a znode of this cluster, so any machine can continue.
 //!
 //! The source is accessed over ZooKeeper's own protocol (`source.rs`) and is only read. Not here:
 //! sessions and their ephemeral znodes (clients create them again), zxids, versions and times of
@@ -18,9 +18,9 @@
 
 mod copy;
 mod cutover;
-mod note;
 mod pass;
 mod plan;
+mod record;
 mod source;
 mod target;
 
@@ -34,7 +34,7 @@ use quorate_cli::{
 use quorate_model::path;
 
 use crate::zookeeper;
-use note::Note;
+use record::Note;
 
 /// Paths to show for each kind of finding; the others are counted. JSON output has ten times as
 /// many.

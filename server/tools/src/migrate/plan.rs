@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::{
     Args, Job, SHOWN_MAX,
-    note::Phase,
     pass::Findings,
+    record::Phase,
     source::{Found, Source},
 };
 

@@ -1,6 +1,6 @@
 //! Tests all standard recipes under faults: real processes are killed, leaders change, snapshots
 //! are forced, and an operator ends sessions, while clients use every recipe through its typed API.
-//! In each round, a session with values and counts near the limits ends, too (`crowd.rs`).
+//! In each round, a session with values and counts near the limits ends, too (`large_session.rs`).
 //!
 //! At the end the digests of all nodes are equal, nothing is suspended, parked or left over, and
 //! the results that the clients got are consistent. Fencing tokens increase, and holders never
@@ -10,8 +10,8 @@
 //!
 //! Not here: faults below the process and exact schedules (`plugins/sim` has them, by seed).
 
-mod crowd;
 mod evidence;
+mod large_session;
 mod loads;
 mod observers;
 
@@ -35,8 +35,8 @@ use tokio::{
 };
 
 use self::{
-    crowd::Crowd,
     evidence::{Entry, Evidence, check_log},
+    large_session::Crowd,
     loads::{HELD, KINDS, Kind, LOGS, PAUSE, PERMITS, Worker, lock_any},
 };
 use crate::{
@@ -113,7 +113,7 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
 
     let client = connect(&cluster.target()).await?;
     loads::prepare(&client).await?;
-    crowd::prepare(&client).await?;
+    large_session::prepare(&client).await?;
     client.close().await;
 
     let mut load = Load::start(settings, &cluster.target())?;

@@ -1,7 +1,7 @@
 //! Tests commands that no other test needs, each as a process against a real cluster, and the
 //! prompt of `dev`.
 //!
-//! Not here: commands with their own tests (`cli.rs`, `recipes_cli.rs`, `cert.rs`, `migrate.rs`).
+//! Not here: commands with their own tests (`basics.rs`, `recipes_cli.rs`, `cert.rs`, `migrate.rs`).
 
 use std::{
     fs,
