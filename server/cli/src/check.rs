@@ -106,172 +106,178 @@ pub async fn of_cluster(globals: &Globals) -> Outcome<Vec<Finding>> {
     Ok(examine(&answers))
 }
 
+/// Runs all checks on the answers of the endpoints.
 fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for (host, answer) in answers {
-        findings.push(match answer {
-            // A node that belongs to no cluster yet, or has no leader, is checked below.
-            Ok(status) if !status.healthy && status.leader != 0 => {
-                let detail = format!(
-                    "{host}: node {} can't serve reads: it has no contact with a leader that has a quorum; check its \
-                     connection to the other nodes",
-                    status.node
-                );
-                finding("endpoint", Verdict::Warning, detail)
-            }
-            Ok(status) => finding("endpoint", Verdict::Ok, format!("{host}: node {}", status.node)),
-            Err(text) if text.contains(host.as_str()) => finding("endpoint", Verdict::Warning, text.clone()),
-            Err(text) => finding("endpoint", Verdict::Warning, format!("{host}: {text}")),
-        });
-    }
+    let mut findings: Vec<Finding> =
+        answers.iter().map(|(host, answer)| check_endpoint(host, answer)).collect();
+
+    // A node that knows the leader has better information than one that doesn't.
     let statuses: Vec<&v1::StatusReply> =
         answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
-    // A node that knows the leader has better information than one that doesn't.
     let Some(best) = statuses
         .iter()
         .max_by_key(|status| (status.healthy, status.leader != 0, status.applied_zxid))
     else {
-        findings.push(finding(
-            "quorum",
-            Verdict::Unknown,
-            "no endpoint answers; is the cluster running?",
-        ));
+        let detail = "no endpoint answers; is the cluster running?";
+        findings.push(finding("quorum", Verdict::Unknown, detail));
         return findings;
     };
     if best.leader == 0 {
         findings.push(finding("quorum", Verdict::Critical, no_leader(best)));
         return findings;
     }
-    let voters: Vec<&v1::Member> =
-        best.members.iter().filter(|member| member.role != "learner").collect();
-    let unreachable: Vec<String> = best
-        .members
-        .iter()
-        .filter(|member| !member.reachable)
-        .map(|member| format!("node {}", member.id))
-        .collect();
-    let up = voters.iter().filter(|member| member.reachable).count();
-    let margin = best.fault_margin.unwrap_or(up as i64 - (voters.len() / 2 + 1) as i64);
-    let spare = margin.max(0);
-    findings.push(match (margin >= 0, unreachable.is_empty()) {
-        (false, _) => finding(
-            "quorum",
-            Verdict::Critical,
-            format!("{} cannot be reached", unreachable.join(", ")),
-        ),
-        (true, _) if !best.healthy => finding(
-            "quorum",
-            Verdict::Critical,
-            format!("no quorum confirms that node {} leads", best.leader),
-        ),
-        (true, false) => {
+
+    findings.push(check_quorum(best));
+    findings.extend(check_membership(best));
+    findings.push(check_digests(best));
+    findings.push(check_versions(best, &statuses));
+    findings.push(check_disks(best));
+    findings.push(check_lag(best));
+    findings.extend(check_recipes(&statuses));
+    findings.extend(other_warnings(best));
+    findings
+}
+
+fn check_endpoint(host: &str, answer: &Result<v1::StatusReply, String>) -> Finding {
+    match answer {
+        // The check of the quorum reports a node that belongs to no cluster yet, or has no leader.
+        Ok(status) if !status.healthy && status.leader != 0 => {
             let detail = format!(
-                "leader {}; {} cannot be reached; can lose {spare} more",
-                best.leader,
-                unreachable.join(", ")
+                "{host}: node {} can't serve reads: it has no contact with a leader that has a quorum; check its \
+                 connection to the other nodes",
+                status.node
             );
-            finding("quorum", Verdict::Warning, detail)
+            finding("endpoint", Verdict::Warning, detail)
         }
-        (true, true) => {
-            finding("quorum", Verdict::Ok, format!("leader {}, can lose {spare}", best.leader))
-        }
-    });
-    if best.joint {
-        let detail = "the voters are changing: the old and the new ones both need a majority; the change completes by itself";
-        findings.push(finding("membership", Verdict::Warning, detail));
+        Ok(status) => finding("endpoint", Verdict::Ok, format!("{host}: node {}", status.node)),
+        Err(text) if text.contains(host) => finding("endpoint", Verdict::Warning, text.clone()),
+        Err(text) => finding("endpoint", Verdict::Warning, format!("{host}: {text}")),
     }
-    let same_place =
-        best.members.iter().filter(|member| member.digest_zxid != 0 && !member.digest.is_empty());
+}
+
+fn voters(status: &v1::StatusReply) -> impl Iterator<Item = &v1::Member> {
+    status.members.iter().filter(|member| member.role != "learner")
+}
+
+/// Returns `node N` for each member that meets a condition.
+fn nodes_where(status: &v1::StatusReply, condition: impl Fn(&v1::Member) -> bool) -> Vec<String> {
+    let members = status.members.iter().filter(|member| condition(member));
+    members.map(|member| format!("node {}", member.id)).collect()
+}
+
+fn check_quorum(status: &v1::StatusReply) -> Finding {
+    let leader = status.leader;
+    let unreachable = nodes_where(status, |member| !member.reachable).join(", ");
+    let up = voters(status).filter(|member| member.reachable).count();
+    let majority = voters(status).count() / 2 + 1;
+    let margin = status.fault_margin.unwrap_or(up as i64 - majority as i64);
+
+    let (verdict, detail) = if margin < 0 {
+        (Verdict::Critical, format!("{unreachable} cannot be reached"))
+    } else if !status.healthy {
+        (Verdict::Critical, format!("no quorum confirms that node {leader} leads"))
+    } else if !unreachable.is_empty() {
+        let detail =
+            format!("leader {leader}; {unreachable} cannot be reached; can lose {margin} more");
+        (Verdict::Warning, detail)
+    } else {
+        (Verdict::Ok, format!("leader {leader}, can lose {margin}"))
+    };
+    finding("quorum", verdict, detail)
+}
+
+fn check_membership(status: &v1::StatusReply) -> Option<Finding> {
+    let detail = "the voters are changing: the old and the new ones both need a majority; the change completes by itself";
+    status.joint.then(|| finding("membership", Verdict::Warning, detail))
+}
+
+/// Compares the digests of the members that have reported one for the same zxid.
+fn check_digests(status: &v1::StatusReply) -> Finding {
+    let reported =
+        status.members.iter().filter(|member| member.digest_zxid != 0 && !member.digest.is_empty());
     let mut digests: Vec<(u64, &str, u64)> =
-        same_place.map(|member| (member.digest_zxid, member.digest.as_str(), member.id)).collect();
+        reported.map(|member| (member.digest_zxid, member.digest.as_str(), member.id)).collect();
     digests.sort_unstable();
-    findings.push(
-        match digests.windows(2).find(|pair| pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1) {
-            Some(pair) => {
-                let detail = format!(
-                    "nodes {} and {} differ at zxid {}; see rules for digests in the docs",
-                    pair[0].2, pair[1].2, pair[0].0
-                );
-                finding("digest", Verdict::Critical, detail)
-            }
-            None => finding(
-                "digest",
-                Verdict::Ok,
-                format!("{} nodes compared, none differ", digests.len()),
-            ),
-        },
-    );
-    let versions: BTreeSet<&str> = best
-        .members
-        .iter()
-        .map(|member| member.version.as_str())
-        .filter(|version| !version.is_empty())
-        .collect();
+
+    match digests.windows(2).find(|pair| pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1) {
+        Some(pair) => {
+            let detail = format!(
+                "nodes {} and {} differ at zxid {}; see rules for digests in the docs",
+                pair[0].2, pair[1].2, pair[0].0
+            );
+            finding("digest", Verdict::Critical, detail)
+        }
+        None => {
+            finding("digest", Verdict::Ok, format!("{} nodes compared, none differ", digests.len()))
+        }
+    }
+}
+
+fn check_versions(best: &v1::StatusReply, statuses: &[&v1::StatusReply]) -> Finding {
+    let versions = best.members.iter().map(|member| member.version.as_str());
+    let versions: BTreeSet<&str> = versions.filter(|version| !version.is_empty()).collect();
     let versions: Vec<&str> = versions.into_iter().collect();
+
     // A node with an older release doesn't report this, so all answers are searched.
-    let releases_differ = warnings_of_kind(&statuses, RELEASES_DIFFER).pop_first();
-    findings.push(match (versions.len(), releases_differ) {
-        (0 | 1, None) => finding(
-            "version",
-            Verdict::Ok,
-            versions.first().copied().unwrap_or(best.version.as_str()),
-        ),
+    let releases_differ = warnings_of_kind(statuses, RELEASES_DIFFER).pop_first();
+    match (versions.len(), releases_differ) {
+        (0 | 1, None) => {
+            let version = versions.first().copied().unwrap_or(best.version.as_str());
+            finding("version", Verdict::Ok, version)
+        }
         (0 | 1, Some(warning)) => finding("version", Verdict::Warning, warning),
-        _ => finding(
-            "version",
-            Verdict::Warning,
-            format!("{}; finish the upgrade", versions.join(" and ")),
-        ),
-    });
-    let low: Vec<String> = best
-        .members
-        .iter()
-        .filter(|member| member.disk_low)
-        .map(|member| format!("node {}", member.id))
-        .collect();
-    findings.push(match (low.len() > voters.len() / 2, low.is_empty()) {
-        (true, _) => finding(
-            "disk",
-            Verdict::Critical,
-            format!("low on {}: only deletes are accepted; free space", low.join(", ")),
-        ),
-        (false, false) => finding(
-            "disk",
-            Verdict::Warning,
-            format!("low on {}; free space there", low.join(", ")),
-        ),
-        (false, true) => finding("disk", Verdict::Ok, "enough on every node"),
-    });
-    let slow: Vec<String> = best
+        _ => {
+            let detail = format!("{}; finish the upgrade", versions.join(" and "));
+            finding("version", Verdict::Warning, detail)
+        }
+    }
+}
+
+fn check_disks(status: &v1::StatusReply) -> Finding {
+    let low = nodes_where(status, |member| member.disk_low);
+    let names = low.join(", ");
+    if low.len() > voters(status).count() / 2 {
+        let detail = format!("low on {names}: only deletes are accepted; free space");
+        finding("disk", Verdict::Critical, detail)
+    } else if !low.is_empty() {
+        finding("disk", Verdict::Warning, format!("low on {names}; free space there"))
+    } else {
+        finding("disk", Verdict::Ok, "enough on every node")
+    }
+}
+
+fn check_lag(status: &v1::StatusReply) -> Finding {
+    let slow: Vec<String> = status
         .members
         .iter()
         .filter(|member| member.lag_entries > LAG_WARNING)
         .map(|member| format!("node {} by {} entries", member.id, member.lag_entries))
         .collect();
-    findings.push(if slow.is_empty() {
+    if slow.is_empty() {
         finding("lag", Verdict::Ok, format!("nobody is more than {LAG_WARNING} entries behind"))
     } else {
         finding("lag", Verdict::Warning, slow.join(", "))
-    });
-
-    let instances = warnings_of_kind(&statuses, RECIPE_INSTANCE);
-    if instances.is_empty() {
-        findings.push(finding("recipes", Verdict::Ok, "no instance is suspended or degraded"));
     }
-    findings.extend(
-        instances.into_iter().map(|warning| finding("recipes", Verdict::Critical, warning)),
-    );
+}
 
-    let is_judged = |warning: &str| {
-        warning.starts_with(RELEASES_DIFFER) || warning.starts_with(RECIPE_INSTANCE)
-    };
-    let other = best.warnings.iter().filter(|warning| !is_judged(warning));
-    findings.extend(other.map(|warning| match warning.as_str() {
+fn check_recipes(statuses: &[&v1::StatusReply]) -> Vec<Finding> {
+    let instances = warnings_of_kind(statuses, RECIPE_INSTANCE);
+    if instances.is_empty() {
+        return vec![finding("recipes", Verdict::Ok, "no instance is suspended or degraded")];
+    }
+    instances.into_iter().map(|warning| finding("recipes", Verdict::Critical, warning)).collect()
+}
+
+/// Returns the warnings of a node that no other check reports.
+fn other_warnings(status: &v1::StatusReply) -> impl Iterator<Item = Finding> {
+    let other = status.warnings.iter().filter(|warning| {
+        !warning.starts_with(RELEASES_DIFFER) && !warning.starts_with(RECIPE_INSTANCE)
+    });
+    other.map(|warning| match warning.as_str() {
         // This is a choice of the operator and no fault. It must not page anybody after an upgrade.
         LOOPBACK_WARNING => finding("access", Verdict::Ok, warning.clone()),
         _ => finding("warning", Verdict::Warning, warning.clone()),
-    }));
-    findings
+    })
 }
 
 /// Returns the warnings of all nodes that begin with `kind`, each of them once.

@@ -198,25 +198,7 @@ pub struct CreateArgs {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
-        Commands::Get { path, raw, reading } => {
-            let client = connect::reader(globals).await?;
-            let node = read(client.get(&path), reading).await?;
-            let data = match large_files::Manifest::read(node.bytes()) {
-                Some(manifest) if !raw => {
-                    Some(Bytes::from(large_files::fetch(&client, &path, &manifest?).await?))
-                }
-                _ => node.data,
-            };
-
-            if output.is_json() {
-                let (data, encoding) = output::data(data.as_deref());
-                return output.show(
-                    &json!({"path": path, "data": data, "encoding": encoding, "stat": output::stat(&node.stat)}),
-                );
-            }
-            let data = data.unwrap_or_default();
-            if raw { output.raw(&data) } else { output.data(&data) }
-        }
+        Commands::Get { path, raw, reading } => get(globals, path, raw, reading).await,
         Commands::Set { path, data, version } => {
             let data = data.read()?.unwrap_or_default();
             let client = connect::writer(globals).await?;
@@ -280,29 +262,53 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let zxid = client.sync().await?;
             output.show(&json!({"zxid": id(zxid.0)}))
         }
-        Commands::Whoami => {
-            let client = connect::reader(globals).await?;
-            let identities = client.who_am_i().await?;
-            let rows: Vec<_> = identities
-                .iter()
-                .map(|identity| json!({"scheme": identity.scheme, "id": identity.id}))
-                .collect();
+        Commands::Whoami => whoami(globals).await,
+    }
+}
 
-            // Shown as remarks, because the output for programs is only the list of identities.
-            // Older nodes don't support this call.
-            if let Ok(reply) = access::admin(globals)?.who_am_i().await {
-                let grants: Vec<String> = reply.grants.iter().map(grant_text).collect();
-                let texts = [("Roles", reply.roles.join(" ")), ("Grants", grants.join(" "))];
-                for (name, text) in texts.iter().filter(|(_, text)| !text.is_empty()) {
-                    output.remark(&format!("{name}: {text}"));
-                }
-                if reply.administrator {
-                    output.remark("Can administer the cluster without a grant.");
-                }
-            }
-            output.show(&rows)
+async fn get(globals: &Globals, path: String, raw: bool, reading: Reading) -> Outcome {
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
+    let node = read(client.get(&path), reading).await?;
+    let data = match large_files::Manifest::read(node.bytes()) {
+        Some(manifest) if !raw => {
+            Some(Bytes::from(large_files::fetch(&client, &path, &manifest?).await?))
+        }
+        _ => node.data,
+    };
+
+    if output.is_json() {
+        let (data, encoding) = output::data(data.as_deref());
+        return output.show(
+                    &json!({"path": path, "data": data, "encoding": encoding, "stat": output::stat(&node.stat)}),
+                );
+    }
+    let data = data.unwrap_or_default();
+    if raw { output.raw(&data) } else { output.data(&data) }
+}
+
+async fn whoami(globals: &Globals) -> Outcome {
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
+    let identities = client.who_am_i().await?;
+    let rows: Vec<_> = identities
+        .iter()
+        .map(|identity| json!({"scheme": identity.scheme, "id": identity.id}))
+        .collect();
+
+    // Shown as remarks, because the output for programs is only the list of identities.
+    // Older nodes don't support this call.
+    if let Ok(reply) = access::admin(globals)?.who_am_i().await {
+        let grants: Vec<String> = reply.grants.iter().map(grant_text).collect();
+        let texts = [("Roles", reply.roles.join(" ")), ("Grants", grants.join(" "))];
+        for (name, text) in texts.iter().filter(|(_, text)| !text.is_empty()) {
+            output.remark(&format!("{name}: {text}"));
+        }
+        if reply.administrator {
+            output.remark("Can administer the cluster without a grant.");
         }
     }
+    output.show(&rows)
 }
 
 async fn read<A>(call: quorate_client::ReadCall<A>, reading: Reading) -> Result<A, Error> {

@@ -33,7 +33,7 @@ use quorate_seam::{Random, SystemClock, SystemDisk, SystemNet, SystemRandom, Wor
 use serde_json::json;
 use tokio::{
     net::TcpListener,
-    signal::unix::{SignalKind, signal},
+    signal::unix::{Signal, SignalKind, signal},
     time::timeout,
 };
 
@@ -206,9 +206,10 @@ const BLOCKING_THREADS: usize = 16;
 /// A year. The threads for blocking work are never stopped while they are idle.
 const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(365 * 86_400);
 
-/// Runs the node: opens it, logs its addresses, serves, and drains it.
+/// Runs the node on a runtime of its own, until it has stopped.
 fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>) -> Outcome {
     set_key_seed(SystemRandom.next_u64());
+
     // One thread for the network and consensus. On small machines more threads cost more than they
     // gain, and the log and the state machine have their own threads.
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -219,131 +220,192 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
     // Starts the first of these threads now, and it stays. If there were none, and the system
     // refused a new thread, tokio would panic.
     runtime.spawn_blocking(|| ());
-    let outcome = runtime.block_on(async {
-        let mut stop = Stop::without_hangup()?;
-        let mut hang_up = signal(SignalKind::hangup())?;
-        let seams = Seams {
-            clock: Arc::new(SystemClock),
-            random: Arc::new(SystemRandom),
-            disk: Arc::new(SystemDisk),
-            net: Arc::new(SystemNet),
-            lanes: WorkerKind::Thread,
-        };
-        let http = TcpListener::bind(&config.listen.http).await.map_err(|error| {
-            let address = &config.listen.http;
-            let text = format!("HTTP address {address} cannot be bound: {error}; is the port taken?");
-            Failure::usage(ports::with_holder(text, address))
-        })?;
-        let mut options = NodeOptions { join_token, settings, ..NodeOptions::from(config) };
-        if env::var_os(TEMPORARY_VARIABLE).is_some() {
-            options.log_segment_bytes = TEMPORARY_SEGMENT_BYTES;
-        }
-        if options.advertise.http.is_empty() {
-            options.advertise.http = http.local_addr()?.to_string();
-        }
-        for warning in &options.warnings {
-            tracing::warn!("{warning}");
-        }
-        let refused = |error| match error {
-            StartError::Unusable(text) => {
-                let listen = &config.listen;
-                let occupied =
-                    [&listen.client, &listen.peer, &listen.zookeeper].into_iter().find(|at| text.contains(at.as_str()));
-                Failure::usage(match occupied.filter(|_| text.contains("cannot be bound")) {
-                    Some(address) => ports::with_holder(text, address),
-                    None => text,
-                })
-            }
-            StartError::Damaged(text) => Failure::failed(text),
-        };
-        let starting = Node::bind(options, seams).await.map_err(refused)?;
-        let address = starting.context().address();
-        // Started before the node reads its data, which can take minutes. Until then, health checks
-        // must not consider the node dead.
-        let names = address.http.rsplit_once(':').map(|(host, _)| host.to_owned()).into_iter().collect();
-        let context = starting.context().clone();
-        starting.context().spawn(async move {
-            let failing = context.clone();
-            if let Err(error) = quorate_node::http::serve(http, context, names).await {
-                failing.fail(format!("the HTTP listener ended: {error}"));
-            }
-        });
-        let node = tokio::select! {
-            started = systemd::while_starting(starting.run()) => started.map_err(refused)?,
-            () = stop.wait() => {
-                tracing::info!("stopped by a signal while it was starting");
-                return Ok(());
-            }
-        };
-        let Member { client, peer, http: web } = &address;
-        let zookeeper = node.context().zookeeper_address().unwrap_or_default();
-        tracing::info!(name = config.node.name, client, peer, zookeeper, http = web, "serving");
-        // The nodes of `dev` are for trying things out, so their speed is no concern.
-        if cfg!(debug_assertions) && env::var_os(PARENT_VARIABLE).is_none() {
-            tracing::warn!(
-                "this build is not optimised, and is several times slower; for real use, build it with \
-                 `cargo build --release --bin quorate` and run target/release/quorate"
-            );
-        }
-        let is_new = matches!(node.context().identity(), Ok(None)) && node.context().options().join_token.is_none();
-        let creates = is_new && config.cluster.single;
-        if is_new && !creates {
-            tracing::info!(
-                "this node belongs to no cluster yet: when all nodes of --join run, `quorate cluster init` makes one"
-            );
-        }
-        let context = node.context().clone();
-        node.context().spawn(async move {
-            if let Err(failure) = systemd::while_starting(become_ready(&context, creates)).await {
-                return context.fail(failure.text);
-            }
-            systemd::ready(if is_new && !creates { "belongs to no cluster yet" } else { "serving" });
-            systemd::stay_alive().await;
-        });
-        let context = node.context().clone();
-        node.context().spawn(async move {
-            let mut tick = tokio::time::interval(Duration::from_secs(10));
-            loop {
-                tick.tick().await;
-                match logs::held_back() {
-                    0 => {}
-                    events => tracing::warn!(events, "log events were left out: too many of one kind"),
-                }
-                match context.meters().traces.dropped() {
-                    0 => {}
-                    spans => tracing::warn!(spans, "traces are lost: the collector is too slow; lower traces.percent"),
-                }
-            }
-        });
-        let context = node.context().clone();
-        node.context().spawn(async move {
-            while hang_up.recv().await.is_some() {
-                tracing::info!("SIGHUP: the certificates are read again");
-                context.tls().reload();
-            }
-        });
-        tokio::select! {
-            () = stop.wait() => {}
-            sentence = node.failed() => {
-                node.stop().await;
-                return Err(Failure::failed(sentence));
-            }
-            sentence = node.removed() => {
-                let data = config.node.data.display();
-                tracing::warn!("{sentence}; it stops, and its data stay in {data}: remove them before it joins again");
-            }
-        }
-        tracing::info!("draining");
-        let limit = Duration::from_millis(config.node.drain_timeout_ms);
-        systemd::stopping(limit);
-        tokio::select! {
-            () = node.drain(limit) => tracing::info!("drained"),
-            () = stop.wait() => tracing::warn!("second signal: the node stops without draining"),
-        }
-        Ok(())
-    });
+
+    let outcome = runtime.block_on(run_node(config, join_token, settings));
     runtime.shutdown_timeout(Duration::from_secs(1));
     outcome
+}
+
+/// Starts the node, lets it serve until a signal comes or it can't continue, and drains it.
+async fn run_node(
+    config: &Config,
+    join_token: Option<String>,
+    settings: Vec<SettingText>,
+) -> Outcome {
+    let mut stop = Stop::without_hangup()?;
+    let hang_up = signal(SignalKind::hangup())?;
+
+    // HTTP is served before the node reads its data, which can take minutes. Until then, health
+    // checks must not consider the node dead.
+    let http = bind_http(&config.listen.http).await?;
+    let options = node_options(config, join_token, settings, &http)?;
+    let refused = |error| start_failure(config, error);
+    let starting = Node::bind(options, system_seams()).await.map_err(refused)?;
+    let address = starting.context().address();
+    spawn_http(starting.context(), http, &address.http);
+
+    let node = tokio::select! {
+        started = systemd::while_starting(starting.run()) => started.map_err(refused)?,
+        () = stop.wait() => {
+            tracing::info!("stopped by a signal while it was starting");
+            return Ok(());
+        }
+    };
+    let context = node.context();
+    log_start(config, context, &address);
+    spawn_readiness(config, context);
+    context.spawn(report_dropped_events(context.clone()));
+    context.spawn(reload_certificates(context.clone(), hang_up));
+
+    tokio::select! {
+        () = stop.wait() => {}
+        reason = node.failed() => {
+            node.stop().await;
+            return Err(Failure::failed(reason));
+        }
+        reason = node.removed() => {
+            let data = config.node.data.display();
+            tracing::warn!(
+                "{reason}; it stops, and its data stay in {data}: remove them before it joins again"
+            );
+        }
+    }
+
+    tracing::info!("draining");
+    let limit = Duration::from_millis(config.node.drain_timeout_ms);
+    systemd::stopping(limit);
+    tokio::select! {
+        () = node.drain(limit) => tracing::info!("drained"),
+        () = stop.wait() => tracing::warn!("second signal: the node stops without draining"),
+    }
+    Ok(())
+}
+
+fn system_seams() -> Seams {
+    Seams {
+        clock: Arc::new(SystemClock),
+        random: Arc::new(SystemRandom),
+        disk: Arc::new(SystemDisk),
+        net: Arc::new(SystemNet),
+        lanes: WorkerKind::Thread,
+    }
+}
+
+async fn bind_http(address: &str) -> Outcome<TcpListener> {
+    TcpListener::bind(address).await.map_err(|error| {
+        let text = format!("HTTP address {address} cannot be bound: {error}; is the port taken?");
+        Failure::usage(ports::with_holder(text, address))
+    })
+}
+
+/// Returns the options of the node, and logs their warnings.
+fn node_options(
+    config: &Config,
+    join_token: Option<String>,
+    settings: Vec<SettingText>,
+    http: &TcpListener,
+) -> Outcome<NodeOptions> {
+    let mut options = NodeOptions { join_token, settings, ..NodeOptions::from(config) };
+    if env::var_os(TEMPORARY_VARIABLE).is_some() {
+        options.log_segment_bytes = TEMPORARY_SEGMENT_BYTES;
+    }
+    if options.advertise.http.is_empty() {
+        options.advertise.http = http.local_addr()?.to_string();
+    }
+
+    for warning in &options.warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(options)
+}
+
+/// Converts an error of the start. If a port is taken, the text names the process that has it.
+fn start_failure(config: &Config, error: StartError) -> Failure {
+    match error {
+        StartError::Unusable(text) => {
+            let listen = &config.listen;
+            let addresses = [&listen.client, &listen.peer, &listen.zookeeper];
+            let occupied = addresses.into_iter().find(|at| text.contains(at.as_str()));
+            Failure::usage(match occupied.filter(|_| text.contains("cannot be bound")) {
+                Some(address) => ports::with_holder(text, address),
+                None => text,
+            })
+        }
+        StartError::Damaged(text) => Failure::failed(text),
+    }
+}
+
+/// Serves HTTP in the background. If the listener ends, the node fails.
+fn spawn_http(context: &Arc<NodeContext>, listener: TcpListener, address: &str) {
+    let names = address.rsplit_once(':').map(|(host, _)| host.to_owned()).into_iter().collect();
+    let own = context.clone();
+    context.spawn(async move {
+        if let Err(error) = quorate_node::http::serve(listener, own.clone(), names).await {
+            own.fail(format!("the HTTP listener ended: {error}"));
+        }
+    });
+}
+
+fn log_start(config: &Config, context: &NodeContext, address: &Member) {
+    let Member { client, peer, http } = address;
+    let zookeeper = context.zookeeper_address().unwrap_or_default();
+    tracing::info!(name = config.node.name, client, peer, zookeeper, http, "serving");
+
+    // The nodes of `dev` are for trying things out, so their speed is no concern.
+    if cfg!(debug_assertions) && env::var_os(PARENT_VARIABLE).is_none() {
+        tracing::warn!(
+            "this build is not optimised, and is several times slower; for real use, build it with \
+             `cargo build --release --bin quorate` and run target/release/quorate"
+        );
+    }
+}
+
+/// Creates the cluster if `cluster.single` asks for it, and notifies systemd, in the background.
+fn spawn_readiness(config: &Config, context: &Arc<NodeContext>) {
+    let is_new = matches!(context.identity(), Ok(None)) && context.options().join_token.is_none();
+    let creates = is_new && config.cluster.single;
+    let awaits_init = is_new && !creates;
+    if awaits_init {
+        tracing::info!(
+            "this node belongs to no cluster yet: when all nodes of --join run, `quorate cluster init` makes one"
+        );
+    }
+
+    let own = context.clone();
+    context.spawn(async move {
+        if let Err(failure) = systemd::while_starting(become_ready(&own, creates)).await {
+            return own.fail(failure.text);
+        }
+        systemd::ready(if awaits_init { "belongs to no cluster yet" } else { "serving" });
+        systemd::stay_alive().await;
+    });
+}
+
+/// Logs every ten seconds how many log events and spans of traces were dropped, if any.
+async fn report_dropped_events(context: Arc<NodeContext>) {
+    let mut tick = tokio::time::interval(Duration::from_secs(10));
+    loop {
+        tick.tick().await;
+        match logs::held_back() {
+            0 => {}
+            events => tracing::warn!(events, "log events were left out: too many of one kind"),
+        }
+        match context.meters().traces.dropped() {
+            0 => {}
+            spans => tracing::warn!(
+                spans,
+                "traces are lost: the collector is too slow; lower traces.percent"
+            ),
+        }
+    }
+}
+
+/// Reads the certificates again after each SIGHUP.
+async fn reload_certificates(context: Arc<NodeContext>, mut hang_up: Signal) {
+    while hang_up.recv().await.is_some() {
+        tracing::info!("SIGHUP: the certificates are read again");
+        context.tls().reload();
+    }
 }
 
 /// Maximum time for creating a cluster of one node, including its log and the standard recipes.

@@ -221,7 +221,7 @@ fn run(
     let client = get(&objects.clients, &name);
     let path = text(&step["path"]);
     let local = step["local"] == true;
-    let args = step["args"].to_string();
+
     Ok(match operation {
         "close" => wait(client.close(), cancelled)?.into(),
         "create" => {
@@ -265,6 +265,19 @@ fn run(
                 .collect();
             json!({"succeeded": succeeded, "steps": results})
         }
+        "watch" | "next" | "stop" => run_watch(step, &client, objects, cancelled)?,
+        _ => run_recipe(step, &client, objects, cancelled)?,
+    })
+}
+
+/// Runs an operation of a watch.
+fn run_watch(
+    step: &Value,
+    client: &Client,
+    objects: &Objects,
+    cancelled: &AtomicBool,
+) -> Result<Value> {
+    Ok(match text(&step["do"]).as_str() {
         "watch" => {
             let options = WatchOptions {
                 recursive: step["recursive"] == true,
@@ -272,7 +285,8 @@ fn run(
                 since: id(&step["since"]),
                 ..WatchOptions::default()
             };
-            put(&objects.watches, &step["watch"], wait(client.watch(path, options), cancelled)?);
+            let watch = wait(client.watch(text(&step["path"]), options), cancelled)?;
+            put(&objects.watches, &step["watch"], watch);
             Value::Null
         }
         "next" => {
@@ -285,6 +299,20 @@ fn run(
             get(&objects.watches, &step["watch"]).stop();
             Value::Null
         }
+        other => panic!("no operation {other:?}"),
+    })
+}
+
+/// Runs an operation of a recipe.
+fn run_recipe(
+    step: &Value,
+    client: &Client,
+    objects: &Objects,
+    cancelled: &AtomicBool,
+) -> Result<Value> {
+    let args = step["args"].to_string();
+
+    Ok(match text(&step["do"]).as_str() {
         "acquire" => match wait(client.acquire(&text(&step["kind"]), &args), cancelled)? {
             None => Value::Null,
             Some(lease) => {

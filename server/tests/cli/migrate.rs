@@ -278,15 +278,29 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
     let mut writer = Writer::connect(&source);
     seed(&mut writer);
     let from = source.address().to_string();
-    let migrate = |step: &[&str]| {
-        dev.run(&[&["migrate", "zookeeper", &from, "--auth", SUPER], step].concat())
-    };
 
-    // The plan shows everything, and changes nothing.
-    let (code, plan, messages) = dev.run(&["migrate", "zookeeper", &from, "--plan"]);
+    plan_changes_nothing(&dev, &from);
+    copy_continues_and_follows(&dev, &from, &mut writer);
+    differences_and_changes_prevent_the_cutover(&dev, &from, &mut writer);
+    cutover_keeps_everything(&dev, &from);
+}
+
+/// Runs a step of the migration from the server at `from`, as the super user.
+fn migrate(dev: &Dev, from: &str, step: &[&str]) -> (i32, Value, String) {
+    dev.run(&[&["migrate", "zookeeper", from, "--auth", SUPER], step].concat())
+}
+
+/// Returns the data of a znode in the cluster.
+fn data_of(dev: &Dev, path: &str) -> Option<String> {
+    dev.run(&["get", path, "--auth", ANN]).1["data"].as_str().map(str::to_owned)
+}
+
+/// The plan shows everything, and changes nothing.
+fn plan_changes_nothing(dev: &Dev, from: &str) {
+    let (code, plan, messages) = dev.run(&["migrate", "zookeeper", from, "--plan"]);
     assert_eq!((code, &plan["unreadable_count"]), (5, &Value::from(2)), "{messages}");
     assert!(messages.contains("/app/private"), "{messages}");
-    let (code, plan, messages) = migrate(&["--plan"]);
+    let (code, plan, messages) = migrate(dev, from, &["--plan"]);
     assert_eq!(code, 0, "{messages}");
     assert_eq!(
         (&plan["znodes"], &plan["ephemerals"]),
@@ -298,15 +312,17 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
         (&plan["quotas"][0]["path"], &plan["follows_by"]),
         (&Value::from("/app"), &Value::from("watch"))
     );
-    assert_eq!(migrate(&["--verify"]).0, 6);
-    assert_eq!(migrate(&["--cutover"]).0, 6);
+    assert_eq!(migrate(dev, from, &["--verify"]).0, 6);
+    assert_eq!(migrate(dev, from, &["--cutover"]).0, 6);
     assert_eq!(dev.json(&["ls", "/"]).as_array().map(Vec::len), Some(1), "only /zookeeper");
+}
 
-    // The copy is killed as soon as it has written something. The next one continues.
+/// The copy is killed as soon as it has written something. The next one continues.
+fn copy_continues_and_follows(dev: &Dev, from: &str, writer: &mut Writer) {
     let flags = ["--copy", "--sweep", "1s", "--container", "/box"];
     let copy = || {
         let mut command =
-            dev.command(&[&["migrate", "zookeeper", &from, "--auth", SUPER], &flags[..]].concat());
+            dev.command(&[&["migrate", "zookeeper", from, "--auth", SUPER], &flags[..]].concat());
         Copying(
             command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary runs"),
         )
@@ -314,11 +330,13 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
     let mut first = copy();
     wait("the copy begins", || dev.run(&["stat", "/app"]).0 == 0);
     first.signal(Signal::KILL);
-    let (code, _, messages) = migrate(&["--copy", "--once", "--container", "/box", "--merge"]);
+    let (code, _, messages) =
+        migrate(dev, from, &["--copy", "--once", "--container", "/box", "--merge"]);
     assert!(
         code == 4 && messages.contains("--merge"),
         "what was begun otherwise is refused: {code} {messages}"
     );
+
     let mut second = copy();
     wait("everything is copied", || {
         let (_, note, _) = dev.run(&["get", "/zookeeper/migrate/%2F"]);
@@ -337,21 +355,21 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
         acl: vec![ann(Permissions::ALL)],
         version: -1,
     });
-    let text =
-        |path: &str| dev.run(&["get", path, "--auth", ANN]).1["data"].as_str().map(str::to_owned);
-    wait("data follow", || text("/app/null").as_deref() == Some("no longer"));
-    wait("creations follow", || text("/new/below").as_deref() == Some("b"));
+    wait("data follow", || data_of(dev, "/app/null").as_deref() == Some("no longer"));
+    wait("creations follow", || data_of(dev, "/new/below").as_deref() == Some("b"));
     wait("removals follow", || dev.run(&["get", "/app/empty"]).0 == 6);
     wait("ACLs follow", || dev.run(&["get", "/new"]).0 == 5);
     let (code, done) = second.signal(Signal::INT);
     assert_eq!((code, &done["complete"]), (Some(0), &Value::Bool(true)), "{done}");
+}
 
-    // Differences are found and named. While the source changes, the cutover is refused.
-    let (code, found, messages) = migrate(&["--verify", "--container", "/box"]);
+/// Differences are found and named. While the source changes, the cutover is refused.
+fn differences_and_changes_prevent_the_cutover(dev: &Dev, from: &str, writer: &mut Writer) {
+    let (code, found, messages) = migrate(dev, from, &["--verify", "--container", "/box"]);
     assert_eq!((code, &found["different"]), (0, &Value::from(0)), "{found} {messages}");
     dev.json(&["set", "/app/many-7", "other"]);
     dev.json(&["create", "/app/extra", "x"]);
-    let (code, found, _) = migrate(&["--verify", "--container", "/box"]);
+    let (code, found, _) = migrate(dev, from, &["--verify", "--container", "/box"]);
     assert_eq!((code, &found["different"]), (4, &Value::from(2)), "{found}");
     let mut what: Vec<&str> = found["differences"]
         .as_array()
@@ -361,10 +379,11 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
         .collect();
     what.sort_unstable();
     assert_eq!(what, ["data", "extra"]);
+
     let mut hasty = dev.command(&[
         "migrate",
         "zookeeper",
-        &from,
+        from,
         "--auth",
         SUPER,
         "--cutover",
@@ -390,15 +409,18 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
         hasty_end == Some(4) && messages.join(" ").contains("still changes: /app "),
         "{hasty_end:?} {messages:?}"
     );
+}
 
-    let (code, done, messages) = migrate(&["--cutover", "--settle", "1s", "--container", "/box"]);
+fn cutover_keeps_everything(dev: &Dev, from: &str) {
+    let (code, done, messages) =
+        migrate(dev, from, &["--cutover", "--settle", "1s", "--container", "/box"]);
     assert_eq!(code, 0, "{messages}");
     assert_eq!(
         (&done["cut_over"], &done["quotas"]),
         (&Value::Bool(true), &Value::from(1)),
         "{done}"
     );
-    assert_eq!(text("/app").as_deref(), Some("changed at the last moment"));
+    assert_eq!(data_of(dev, "/app").as_deref(), Some("changed at the last moment"));
     assert_eq!(dev.run(&["get", "/app/extra"]).0, 6);
     let acl = dev.json(&["acl", "get", "/app/private", "--auth", ANN]);
     assert_eq!(
@@ -413,7 +435,7 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
     assert_eq!(dev.json(&["quota", "ls", "/app"])["count_hard_limit"], 9000);
 
     // After the cutover, nothing is copied any more.
-    let (code, _, messages) = migrate(&["--copy", "--once", "--container", "/box"]);
+    let (code, _, messages) = migrate(dev, from, &["--copy", "--once", "--container", "/box"]);
     assert!(code == 4 && messages.contains("cut over"), "{code} {messages}");
 }
 

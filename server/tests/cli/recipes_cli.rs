@@ -366,9 +366,8 @@ fn queues_hand_out_work_until_it_is_done() {
 }
 
 #[test]
-fn elections_semaphores_barriers_and_groups() {
+fn the_candidate_with_the_higher_priority_is_next_and_observers_see_every_change() {
     let stage = Stage::new(&["--nodes", "1"]);
-    // Elections: the candidate with the higher priority is next, and observers get every change.
     let mut observer =
         Running::start(&stage.cluster, &["elect", "observe", "web", "--count", "3", "-o", "json"]);
     let mut observed = std::io::BufReader::new(observer.0.stdout.take().expect("piped"));
@@ -378,6 +377,7 @@ fn elections_semaphores_barriers_and_groups() {
         serde_json::from_str::<Value>(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"))
     };
     assert_eq!(next()["leader"], Value::Null);
+
     let candidate = |name: &str, priority: &str| {
         let command = stage.command_until_go_file(name);
         let flags =
@@ -392,10 +392,12 @@ fn elections_semaphores_barriers_and_groups() {
         (&json!("one"), &json!(token.to_string())),
         "{seen}"
     );
+
     let second = candidate("two", "0");
     stage.until(&["elect", "show", "web"], "waits", 1);
     let third = candidate("three", "7");
     stage.until(&["elect", "show", "web"], "waits", 2);
+
     let deposed = stage.cluster.json(&["elect", "resign", "web", "--reason", "repair"]);
     assert_eq!(deposed["id"], "one");
     assert_eq!(first.code(), Some(143), "it was told to end");
@@ -406,18 +408,23 @@ fn elections_semaphores_barriers_and_groups() {
         "{seen}"
     );
     assert_eq!(observer.code(), Some(0));
+
     stage.go("three");
     assert_eq!(third.code(), Some(7));
     stage.written("two");
     stage.go("two");
     assert_eq!(second.code(), Some(7));
+}
 
-    // Semaphores: a command has two of three permits, so another one that needs two has to wait.
+#[test]
+fn a_command_waits_until_a_semaphore_has_enough_permits() {
+    let stage = Stage::new(&["--nodes", "1"]);
     let permits = |name: &str| {
         let command = stage.command_until_go_file(name);
         let flags = ["--permits", "2", "--limit", "3", "--", "sh", "-c", &command];
         Running::start(&stage.cluster, &[&["semaphore", "run", "gpu"][..], &flags].concat())
     };
+
     let first = permits("gpu-1");
     stage.written("gpu-1");
     let second = permits("gpu-2");
@@ -433,6 +440,7 @@ fn elections_semaphores_barriers_and_groups() {
             .refused(1, &["semaphore", "run", "gpu", "--permits", "4", "--", "true"])
             .contains("4 permits")
     );
+
     assert_eq!(
         stage.cluster.json(&["semaphore", "resize", "gpu", "4"]),
         json!({"limit": 4, "used": 4})
@@ -440,8 +448,11 @@ fn elections_semaphores_barriers_and_groups() {
     stage.written("gpu-2");
     ["gpu-1", "gpu-2"].into_iter().for_each(|name| stage.go(name));
     assert_eq!((first.code(), second.code()), (Some(7), Some(7)));
+}
 
-    // Barriers: no process continues before all are waiting.
+#[test]
+fn no_process_passes_a_barrier_before_all_are_waiting() {
+    let stage = Stage::new(&["--nodes", "1"]);
     let party = || Running::start(&stage.cluster, &["barrier", "wait", "ready", "--parties", "3"]);
     let parties = [party(), party()];
     let waiting =
@@ -456,6 +467,7 @@ fn elections_semaphores_barriers_and_groups() {
         stage.code(&["barrier", "wait", "ready", "--parties", "2", "--timeout", "1s"]),
         Some(1)
     );
+
     let inside = |name: &str| {
         let command = stage.command_until_go_file(name);
         Running::start(
@@ -469,17 +481,22 @@ fn elections_semaphores_barriers_and_groups() {
     }
     ["in-1", "in-2"].into_iter().for_each(|name| stage.go(name));
     both.into_iter().for_each(|one| assert_eq!(one.code(), Some(7)));
+
     assert_eq!(stage.code(&["barrier", "close", "gate"]), Some(0));
     assert_eq!(stage.code(&["barrier", "pass", "gate", "--timeout", "1s"]), Some(1));
     assert_eq!(stage.code(&["barrier", "open", "gate"]), Some(0));
     assert_eq!(stage.code(&["barrier", "pass", "gate"]), Some(0));
+
     assert_eq!(stage.code(&["barrier", "latch", "set", "l", "2"]), Some(0));
     assert_eq!(stage.cluster.json(&["barrier", "latch", "down", "l"]), json!({"count": 1}));
     let waiter = Running::start(&stage.cluster, &["barrier", "latch", "wait", "l"]);
     assert_eq!(stage.cluster.json(&["barrier", "latch", "down", "l"]), json!({"count": 0}));
     assert_eq!(waiter.code(), Some(0));
+}
 
-    // Groups: observers see who joins and leaves, and why.
+#[test]
+fn observers_of_a_group_see_who_joins_and_leaves_and_why() {
+    let stage = Stage::new(&["--nodes", "1"]);
     let mut observer = Running::start(
         &stage.cluster,
         &["group", "observe", "workers", "--count", "4", "-o", "json"],
@@ -491,6 +508,7 @@ fn elections_semaphores_barriers_and_groups() {
         serde_json::from_str::<Value>(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"))
     };
     assert_eq!(next(), json!({"event": "members", "members": []}));
+
     let join = [
         "group",
         "join",
@@ -516,10 +534,12 @@ fn elections_semaphores_barriers_and_groups() {
     assert!(
         stage.refused(4, &["group", "join", "workers", "--id", "w1"]).contains("another session")
     );
+
     member.send(Signal::INT);
     assert_eq!(member.code(), Some(0));
     let seen = next();
     assert_eq!((&seen["event"], &seen["reason"]), (&json!("left"), &json!("left")), "{seen}");
+
     let member = Running::start(&stage.cluster, &join);
     assert_eq!(next()["event"], "joined");
     assert_eq!(observer.code(), Some(0));

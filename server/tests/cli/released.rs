@@ -139,7 +139,8 @@ async fn a_data_directory_opens_with_all_that_it_held() {
 #[tokio::test]
 async fn a_backup_is_restored() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (data, backup) = (dir.path().join("data"), released("data/snapshots/1892-1.qs"));
+    let data = dir.path().join("data");
+    let backup = released("data/snapshots/1892-1.qs");
     let restored = Command::new(BINARY)
         .args(["snapshot", "restore"])
         .arg(backup)

@@ -323,6 +323,29 @@ fn get(xid: u64) -> v1::Request {
     v1::Request { xid, op: Some(v1::request::Op::Read(read)), ..Default::default() }
 }
 
+/// Checks a frame: its events first, then its replies. Returns the number of replies.
+fn check_frame(
+    frame: &v1::ServerFrame,
+    newest_event: &mut u64,
+    shown_zxid: impl Fn(&v1::Reply) -> u64,
+) -> usize {
+    for event in &frame.events {
+        if let Some(v1::watch_event::Event::Changed(changed)) = &event.event {
+            assert!(changed.zxid > *newest_event, "once, in order");
+            *newest_event = changed.zxid;
+        }
+    }
+    for reply in &frame.replies {
+        assert_eq!(reply.error, 0);
+        assert!(
+            shown_zxid(reply) <= *newest_event,
+            "a reply shows {}, events were told up to {newest_event}",
+            shown_zxid(reply)
+        );
+    }
+    frame.replies.len()
+}
+
 /// docs/rules.md 16: on every connection, an event of zxid z comes in the same frame or before any
 /// reply that shows z.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -354,29 +377,6 @@ async fn events_leave_before_replies_that_show_their_zxid() {
         assert!(matches!(armed[0].event, Some(v1::watch_event::Event::Established(_))));
     }
 
-    /// Checks a frame: its events first, then its replies. Returns the number of replies.
-    fn check(
-        frame: &v1::ServerFrame,
-        newest_event: &mut u64,
-        shown_zxid: impl Fn(&v1::Reply) -> u64,
-    ) -> usize {
-        for event in &frame.events {
-            if let Some(v1::watch_event::Event::Changed(changed)) = &event.event {
-                assert!(changed.zxid > *newest_event, "once, in order");
-                *newest_event = changed.zxid;
-            }
-        }
-        for reply in &frame.replies {
-            assert_eq!(reply.error, 0);
-            assert!(
-                shown_zxid(reply) <= *newest_event,
-                "a reply shows {}, events were told up to {newest_event}",
-                shown_zxid(reply)
-            );
-        }
-        frame.replies.len()
-    }
-
     let writing = async {
         let mut newest_event = 0;
         let mut sent = 0;
@@ -393,7 +393,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
                     .expect("is sent");
             }
             let frame = writer.next().await.expect("goes on");
-            answered += check(&frame, &mut newest_event, |reply| reply.zxid) as u64;
+            answered += check_frame(&frame, &mut newest_event, |reply| reply.zxid) as u64;
         }
 
         newest_event
@@ -419,7 +419,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
                     .iter()
                     .filter(|e| matches!(e.event, Some(v1::watch_event::Event::Changed(_))))
                     .count() as u64;
-                replies = check(&frame, &mut newest_event, |reply| match &reply.body {
+                replies = check_frame(&frame, &mut newest_event, |reply| match &reply.body {
                     Some(v1::reply::Body::Read(v1::Answer {
                         answer: Some(v1::answer::Answer::Node(node)),
                     })) => {

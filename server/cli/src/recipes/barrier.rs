@@ -10,9 +10,7 @@ use quorate_client::{
 };
 use tokio::time::Instant;
 
-use super::{
-    Instance, Session, Signals, child, names, run_while_held, time_left, unless_interrupted, waited,
-};
+use super::{Instance, Session, Signals, names, time_left, unless_interrupted, waited};
 use crate::{Globals, connect, exit::Outcome};
 
 /// Commands of `barrier`.
@@ -161,17 +159,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             wait(globals, &key, &session, async |barrier| barrier.wait_for_latch().await).await
         }
         Commands::Run { key, parties, session, command } => {
-            let since = Instant::now();
-            let mut signals = Signals::install()?;
-            let client = session.connect(globals, &mut signals).await?;
-            let barrier = limited(
-                client.barrier(&key).on(session.name("barrier")),
-                time_left(globals, since),
-            );
-            let enter = async { waited(barrier.enter(parties).await, globals, &key, NEXT) };
-            let guard = unless_interrupted(&client, &mut signals, enter).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
-                .await
+            let request = async |client: &Client, time_left: Option<Duration>| {
+                let barrier = limited(client.barrier(&key).on(session.name("barrier")), time_left);
+                waited(barrier.enter(parties).await, globals, &key, NEXT)
+            };
+
+            session.acquire(globals, request).await?.run(globals, &key, &command).await
         }
         Commands::Close { key, instance } => {
             write(globals, &key, &instance, async |barrier| barrier.close(false).await).await
@@ -252,8 +245,8 @@ async fn write<T>(
     instance: &Instance,
     what: impl AsyncFnOnce(&Barrier) -> Result<T, Error>,
 ) -> Outcome<T> {
-    let client: Client = connect::writer(globals).await?;
-    let done = what(&client.barrier(key).on(instance.name("barrier"))).await;
-    client.close().await;
-    Ok(done?)
+    super::write(globals, async |client| {
+        what(&client.barrier(key).on(instance.name("barrier"))).await
+    })
+    .await
 }

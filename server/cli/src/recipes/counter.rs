@@ -4,7 +4,7 @@ use std::{ffi::OsString, time::Duration};
 
 use clap::Subcommand;
 use quorate_client::{
-    Client, Error,
+    Client,
     recipes::{
         Payload, Value,
         counter::{Counter, Shared, VALUE_MAX_BYTES},
@@ -15,11 +15,12 @@ use quorate_client::{
 use super::{
     Instance, names, not_found,
     values::{self, Form, Row},
+    write,
 };
 use crate::{
     Globals, connect, duration,
     exit::{Exit, Failure, Outcome},
-    output::id,
+    output::{Output, id},
 };
 
 /// Commands of `counter`.
@@ -187,24 +188,17 @@ pub enum ValueCommands {
 /// bounds, or too few tokens.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
-    let print = |field: &str, value: Value| {
-        if output.is_json() {
-            output.show(&json!({field: value}))
-        } else {
-            output.line(&value.as_str().map_or_else(|| value.to_string(), str::to_owned))
-        }
-    };
     match command {
         Commands::Add { key, delta, min, max, instance } => {
             let sum = write(globals, async |client| {
                 number(client, &key, &instance).add_within(delta, min, max).await
             });
-            print("value", sum.await?.into())
+            print(output, "value", sum.await?.into())
         }
         Commands::Get { key, instance } => {
             let client = connect::reader(globals).await?;
             match number(&client, &key, &instance).get().await? {
-                Some(value) => print("value", value.into()),
+                Some(value) => print(output, "value", value.into()),
                 None => Err(not_found(format!("{key}: there is no such number"))),
             }
         }
@@ -237,7 +231,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     .await
             });
             match result.await? {
-                Ok(remaining) => print("left", remaining.into()),
+                Ok(remaining) => print(output, "left", remaining.into()),
                 Err(wait) => {
                     Err(Failure::failed(format!("{key}: too few tokens; try again in {wait:?}")))
                 }
@@ -255,7 +249,15 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let ids: Vec<Value> = ids.await?.into_iter().map(id).collect();
             output.show(&ids)
         }
-        Commands::Value(ValueCommands::Get { key, form, instance }) => {
+        Commands::Value(command) => run_value(globals, command).await,
+    }
+}
+
+/// Runs a `counter value` command.
+async fn run_value(globals: &Globals, command: ValueCommands) -> Outcome {
+    let output = globals.output();
+    match command {
+        ValueCommands::Get { key, form, instance } => {
             let found = shared(&connect::reader(globals).await?, &key, &instance)
                 .get_as::<Payload>()
                 .await?;
@@ -269,7 +271,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 None => Err(not_found(format!("{key}: there is no such value"))),
             }
         }
-        Commands::Value(ValueCommands::Set { key, value, json: only_json, version, instance }) => {
+        ValueCommands::Set { key, value, json: only_json, version, instance } => {
             let new_value = if only_json {
                 values::json(&value)?
             } else {
@@ -279,12 +281,21 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 shared(client, &key, &instance).set(new_value, version).await
             })
             .await?;
-            print("version", id(version))
+            print(output, "version", id(version))
         }
-        Commands::Value(ValueCommands::Rm { key, version, instance }) => {
+        ValueCommands::Rm { key, version, instance } => {
             write(globals, async |client| shared(client, &key, &instance).delete(version).await)
                 .await
         }
+    }
+}
+
+/// Prints a single result: as a field of an object for programs, and alone for people.
+fn print(output: Output, field: &str, value: Value) -> Outcome {
+    if output.is_json() {
+        output.show(&json!({field: value}))
+    } else {
+        output.line(&value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     }
 }
 
@@ -294,14 +305,4 @@ fn number(client: &Client, key: &str, instance: &Instance) -> Counter {
 
 fn shared(client: &Client, key: &str, instance: &Instance) -> Shared {
     client.shared_value(key).on(instance.name("counter"))
-}
-
-async fn write<T>(
-    globals: &Globals,
-    what: impl AsyncFnOnce(&Client) -> Result<T, Error>,
-) -> Outcome<T> {
-    let client = connect::writer(globals).await?;
-    let done = what(&client).await;
-    client.close().await;
-    Ok(done?)
 }

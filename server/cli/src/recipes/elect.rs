@@ -1,6 +1,6 @@
 //! `elect`: runs a command while this candidate leads, shows leaders, and makes them resign.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::Subcommand;
 use futures::StreamExt;
@@ -13,10 +13,9 @@ use quorate_client::{
     },
 };
 use quorate_model::Zxid;
-use tokio::time::Instant;
 
 use super::{
-    Instance, Session, Signals, child, names, run_while_held, time_left, unless_interrupted,
+    Instance, Session, names,
     values::{self, Row},
     waited,
 };
@@ -112,23 +111,23 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Run { key, data, priority, id, session, command } => {
             let data = values::holder_meta(globals, &data)?;
-            let since = Instant::now();
-            let mut signals = Signals::install()?;
-            let client = session.connect(globals, &mut signals).await?;
-            let mut election =
-                client.election(&key).on(session.name("election")).priority(priority);
-            if let Some(id) = id {
-                election = election.id(id);
-            }
-            election = election.data(data);
-            if let Some(time_left) = time_left(globals, since) {
-                election = election.timeout(time_left);
-            }
-            let next = "`quorate elect show` names who leads";
-            let campaign = async { waited(election.campaign().await, globals, &key, next) };
-            let guard = unless_interrupted(&client, &mut signals, campaign).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
-                .await
+            let request = async |client: &Client, time_left: Option<Duration>| {
+                let mut election = client
+                    .election(&key)
+                    .on(session.name("election"))
+                    .priority(priority)
+                    .data(data);
+                if let Some(id) = id {
+                    election = election.id(id);
+                }
+                if let Some(time_left) = time_left {
+                    election = election.timeout(time_left);
+                }
+                let next = "`quorate elect show` names who leads";
+                waited(election.campaign().await, globals, &key, next)
+            };
+
+            session.acquire(globals, request).await?.run(globals, &key, &command).await
         }
         Commands::Observe { key, count, instance } => {
             let client = connect::reader(globals).await?;

@@ -14,8 +14,7 @@ use quorate_client::{
 };
 
 use super::{
-    Instance, Session, Signals, child, hold_until_signal, names, run_while_held,
-    unless_interrupted,
+    Instance, Session, names,
     values::{self, Row},
 };
 use crate::{
@@ -118,43 +117,42 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Join { group, id: member, meta, tag, grace, takeover, session, command } => {
             let meta = values::optional_meta(globals, &meta)?;
-            let mut signals = Signals::install()?;
-            let client = session.connect(globals, &mut signals).await?;
-            let mut joining = client.group(&group).on(session.name("group")).member(&member);
-            if let Some(meta) = meta {
-                joining = joining.meta(meta);
-            }
-            if !tag.is_empty() {
-                joining = joining.tags(tag);
-            }
-            if let Some(grace) = grace {
-                joining = joining.grace(grace);
-            }
-            if takeover {
-                joining = joining.takeover();
-            }
-            let join = async { Ok(joining.join().await?) };
-            let (guard, returned) = unless_interrupted(&client, &mut signals, join).await?;
+            let mut returned = false;
+            let request = async |client: &Client, _: Option<Duration>| {
+                let mut joining = client.group(&group).on(session.name("group")).member(&member);
+                if let Some(meta) = meta {
+                    joining = joining.meta(meta);
+                }
+                if !tag.is_empty() {
+                    joining = joining.tags(tag);
+                }
+                if let Some(grace) = grace {
+                    joining = joining.grace(grace);
+                }
+                if takeover {
+                    joining = joining.takeover();
+                }
+                let (guard, has_returned) = joining.join().await?;
+                returned = has_returned;
+                Outcome::Ok(guard)
+            };
+            let held = session.acquire(globals, request).await?;
+
             let what = format!("membership of {member} in {group}");
             if !command.is_empty() {
-                return run_while_held(
-                    globals,
-                    &client,
-                    signals,
-                    &what,
-                    guard,
-                    child::Command::new(&command),
-                )
-                .await;
+                return held.run(globals, &what, &command).await;
             }
-            let joined = json!({"group": group, "id": member, "token": id(guard.token().0), "returned": returned});
+
+            let token = held.guard.token();
+            let joined =
+                json!({"group": group, "id": member, "token": id(token.0), "returned": returned});
             if output.is_json() {
                 output.line(&joined.to_string())?;
             } else {
-                output.line(&format!("{member} joined {group}  token {}", guard.token()))?;
+                output.line(&format!("{member} joined {group}  token {token}"))?;
             }
             output.remark("It is a member until this is interrupted (Ctrl-C).");
-            hold_until_signal(globals, &client, signals, &what, guard).await
+            held.until_signal(globals, &what).await
         }
         Commands::Observe { group, count, instance } => {
             let client = connect::reader(globals).await?;

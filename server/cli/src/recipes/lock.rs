@@ -1,6 +1,6 @@
 //! `lock`: runs a command while it holds a lock, shows holders, and breaks locks.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::Subcommand;
 use quorate_client::{
@@ -8,11 +8,9 @@ use quorate_client::{
     recipes::{layout::KEYS_FOLDER, lock::Lock},
 };
 use quorate_model::Zxid;
-use tokio::time::Instant;
 
 use super::{
-    Instance, Session, Signals, child, names, row, rows, run_while_held, time_left,
-    unless_interrupted,
+    Instance, Session, names, row, rows,
     values::{holder_meta, meta},
     waited,
 };
@@ -96,23 +94,20 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Run { key, also, shared, meta, session, command } => {
             let meta = holder_meta(globals, &meta)?;
-            let since = Instant::now();
-            let mut signals = Signals::install()?;
-            let client = session.connect(globals, &mut signals).await?;
-            let mut lock =
-                client.lock_all(std::iter::once(key.clone()).chain(also)).on(session.name("lock"));
-            lock = lock.meta(meta);
-            if shared {
-                lock = lock.shared();
-            }
-            if let Some(time_left) = time_left(globals, since) {
-                lock = lock.timeout(time_left);
-            }
-            let next = "`quorate lock show` names who has it";
-            let acquire = async { waited(lock.acquire().await, globals, &key, next) };
-            let guard = unless_interrupted(&client, &mut signals, acquire).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
-                .await
+            let request = async |client: &Client, time_left: Option<Duration>| {
+                let keys = std::iter::once(key.clone()).chain(also);
+                let mut lock = client.lock_all(keys).on(session.name("lock")).meta(meta);
+                if shared {
+                    lock = lock.shared();
+                }
+                if let Some(time_left) = time_left {
+                    lock = lock.timeout(time_left);
+                }
+                let next = "`quorate lock show` names who has it";
+                waited(lock.acquire().await, globals, &key, next)
+            };
+
+            session.acquire(globals, request).await?.run(globals, &key, &command).await
         }
         Commands::Ls { instance } => {
             names::show_counted(globals, instance.name("lock"), KEYS_FOLDER, "clients").await

@@ -7,7 +7,7 @@
 //! Not here: what recipes do. See the API in `quorate_client::recipes`, and `docs/recipes` for all
 //! details.
 
-use std::time::Duration;
+use std::{ffi::OsString, time::Duration};
 
 use quorate_client::{
     Builder, Client, Error,
@@ -80,6 +80,24 @@ impl Session {
     /// Connects with this session timeout.
     async fn connect(&self, globals: &Globals, signals: &mut Signals) -> Outcome<Client> {
         connected(globals, |builder| builder.timeout(self.ttl), signals).await
+    }
+
+    /// Connects, and waits until `request` is granted. It gets the rest of `--timeout`, if that is
+    /// given. A signal in the meantime cancels the request, and this process exits.
+    ///
+    /// Errors: those of connecting and of `request`. The session is closed then.
+    async fn acquire(
+        &self,
+        globals: &Globals,
+        request: impl AsyncFnOnce(&Client, Option<Duration>) -> Outcome<Guard>,
+    ) -> Outcome<Held> {
+        let since = Instant::now();
+        let mut signals = Signals::install()?;
+        let client = self.connect(globals, &mut signals).await?;
+
+        let granted = request(&client, time_left(globals, since));
+        let guard = unless_interrupted(&client, &mut signals, granted).await?;
+        Ok(Held { client, signals, guard })
     }
 }
 
@@ -160,20 +178,42 @@ async fn release_and_close(globals: &Globals, client: &Client, what: &str, guard
     client.close().await;
 }
 
-/// Runs a command while something is held, releases it, and exits with the command's exit code.
-async fn run_while_held(
-    globals: &Globals,
-    client: &Client,
-    mut signals: Signals,
-    what: &str,
+/// A lock, permits, a leadership or a membership that this process holds.
+struct Held {
+    client: Client,
+    signals: Signals,
     guard: Guard,
-    command: child::Command,
-) -> Outcome {
-    let command = command.variable("QUORATE_FENCING_TOKEN", guard.token());
-    let lease = GuardLease { client, guard: &guard };
-    let ended = child::run(globals, what, &lease, command, &mut signals).await;
-    release_and_close(globals, client, what, guard).await;
-    std::process::exit(ended?.exit_code.into())
+}
+
+impl Held {
+    /// Runs a command, releases what is held, and exits with the command's exit code. `what` names
+    /// it in messages.
+    async fn run(self, globals: &Globals, what: &str, command: &[OsString]) -> Outcome {
+        let Self { client, mut signals, guard } = self;
+        let command = child::Command::new(command).variable("QUORATE_FENCING_TOKEN", guard.token());
+        let lease = GuardLease { client: &client, guard: &guard };
+        let ended = child::run(globals, what, &lease, command, &mut signals).await;
+
+        release_and_close(globals, &client, what, guard).await;
+        std::process::exit(ended?.exit_code.into())
+    }
+
+    /// Waits for a signal, and releases what is held.
+    ///
+    /// Errors: Failed if it was lost.
+    async fn until_signal(self, globals: &Globals, what: &str) -> Outcome {
+        let Self { client, mut signals, guard } = self;
+        let lost = tokio::select! {
+            loss = guard.lost() => Some(loss),
+            _ = signals.ending() => None,
+        };
+
+        release_and_close(globals, &client, what, guard).await;
+        match lost {
+            Some(loss) => Err(Failure::failed(format!("{what} is lost: {loss}"))),
+            None => Ok(()),
+        }
+    }
 }
 
 struct GuardLease<'a> {
@@ -195,25 +235,15 @@ impl Lease for GuardLease<'_> {
     }
 }
 
-/// Holds something until a signal comes, then releases it.
-///
-/// Errors: Failed if it was lost.
-async fn hold_until_signal(
+/// Makes a change with a new session, and closes the session.
+async fn write<T>(
     globals: &Globals,
-    client: &Client,
-    mut signals: Signals,
-    what: &str,
-    guard: Guard,
-) -> Outcome {
-    let lost = tokio::select! {
-        loss = guard.lost() => Some(loss),
-        _ = signals.ending() => None,
-    };
-    release_and_close(globals, client, what, guard).await;
-    match lost {
-        Some(loss) => Err(Failure::failed(format!("{what} is lost: {loss}"))),
-        None => Ok(()),
-    }
+    change: impl AsyncFnOnce(&Client) -> Result<T, Error>,
+) -> Outcome<T> {
+    let client = connect::writer(globals).await?;
+    let done = change(&client).await;
+    client.close().await;
+    Ok(done?)
 }
 
 /// Returns the row for a client that holds something or waits for it.

@@ -4,7 +4,7 @@ use std::{convert::Infallible, ffi::OsString, time::Duration};
 
 use clap::Subcommand;
 use quorate_client::{
-    Client, Error,
+    Client,
     recipes::{
         Loss, Payload, Value, json,
         queue::{Configure, ITEM_MAX_BYTES, Item, Job, Queue, RetryDelay, Settings},
@@ -17,7 +17,7 @@ use super::{
     child::{self, Ended},
     connected, names, time_left, unless_interrupted,
     values::{self, Form, Row},
-    waited,
+    waited, write,
 };
 use crate::{
     Globals, connect, duration,
@@ -207,6 +207,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             if let Some(dedup) = dedup {
                 item = item.dedup(dedup);
             }
+
             let since = Instant::now();
             let mut signals = Signals::install()?;
             let client = connected(globals, |builder| builder, &mut signals).await?;
@@ -214,6 +215,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let put = async { waited(queue.put(item).await, globals, &key, "the queue is full") };
             let put = unless_interrupted(&client, &mut signals, put).await?;
             client.close().await;
+
             if output.is_json() {
                 return output.show(&json!({"ids": put.ids, "duplicates": put.duplicates}));
             }
@@ -241,6 +243,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     let command = child::Command::new(&command).input(input);
                     work(globals, &key, job, lease_time, retry_after, command, &mut signals).await?
                 };
+
                 // With --forever, a failed command only ends its own attempt.
                 if !forever || ended.stop {
                     client.close().await;
@@ -249,26 +252,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             }
         }
         Commands::Ls { instance } => names::show_queues(globals, &instance).await,
-        Commands::Show { key, instance } => {
-            let all = queue(&connect::reader(globals).await?, &key, &instance).all_stats().await?;
-            let stats = all.basic;
-            let mut json = json!({
-                "ready": stats.ready,
-                "delayed": stats.delayed,
-                "in_flight": stats.in_flight,
-                "dead": stats.dead,
-                "takers": stats.takers,
-                "putters": stats.putters,
-            });
-            add_if_known(&mut json, "dead_dropped", all.dead_dropped);
-
-            let mut settings =
-                settings_json(&stats.settings, all.retry_delay_ms, all.retry_delay_max_ms);
-            if let (Some(json), Some(settings)) = (json.as_object_mut(), settings.as_object_mut()) {
-                json.append(settings);
-            }
-            output.show(&json)
-        }
+        Commands::Show { key, instance } => show(globals, &key, &instance).await,
         Commands::Configure {
             key,
             max,
@@ -287,7 +271,18 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let all = write(globals, change).await?;
             output.show(&settings_json(&all.basic, all.retry_delay_ms, all.retry_delay_max_ms))
         }
-        Commands::Dead(DeadCommands::Ls { key, instance }) => {
+        Commands::Dead(command) => run_dead(globals, command).await,
+        Commands::Rm { key, instance } => {
+            write(globals, async |client| queue(client, &key, &instance).delete().await).await
+        }
+    }
+}
+
+/// Runs a `queue dead` command.
+async fn run_dead(globals: &Globals, command: DeadCommands) -> Outcome {
+    let output = globals.output();
+    match command {
+        DeadCommands::Ls { key, instance } => {
             let letters = queue(&connect::reader(globals).await?, &key, &instance)
                 .dead_letters_as::<Payload>()
                 .await?;
@@ -303,16 +298,33 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 .collect();
             output.show(&rows)
         }
-        Commands::Dead(DeadCommands::Revive { key, id, instance }) => {
+        DeadCommands::Revive { key, id, instance } => {
             write(globals, async |client| queue(client, &key, &instance).revive(&id).await).await
         }
-        Commands::Dead(DeadCommands::Rm { key, id, instance }) => {
+        DeadCommands::Rm { key, id, instance } => {
             write(globals, async |client| queue(client, &key, &instance).discard(&id).await).await
         }
-        Commands::Rm { key, instance } => {
-            write(globals, async |client| queue(client, &key, &instance).delete().await).await
-        }
     }
+}
+
+async fn show(globals: &Globals, key: &str, instance: &Instance) -> Outcome {
+    let all = queue(&connect::reader(globals).await?, key, instance).all_stats().await?;
+    let stats = all.basic;
+    let mut json = json!({
+        "ready": stats.ready,
+        "delayed": stats.delayed,
+        "in_flight": stats.in_flight,
+        "dead": stats.dead,
+        "takers": stats.takers,
+        "putters": stats.putters,
+    });
+    add_if_known(&mut json, "dead_dropped", all.dead_dropped);
+
+    let mut settings = settings_json(&stats.settings, all.retry_delay_ms, all.retry_delay_max_ms);
+    if let (Some(json), Some(settings)) = (json.as_object_mut(), settings.as_object_mut()) {
+        json.append(settings);
+    }
+    globals.output().show(&json)
 }
 
 fn queue(client: &Client, key: &str, instance: &Instance) -> Queue {
@@ -324,16 +336,6 @@ fn limited(queue: Queue, time_left: Option<Duration>) -> Queue {
         Some(time_left) => queue.timeout(time_left),
         None => queue,
     }
-}
-
-async fn write<T>(
-    globals: &Globals,
-    what: impl AsyncFnOnce(&Client) -> Result<T, Error>,
-) -> Outcome<T> {
-    let client = connect::writer(globals).await?;
-    let done = what(&client).await;
-    client.close().await;
-    Ok(done?)
 }
 
 fn settings_json(

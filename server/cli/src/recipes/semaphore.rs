@@ -1,19 +1,15 @@
 //! `semaphore`: runs a command while it holds permits, shows holders, and sets the number of
 //! permits.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::Subcommand;
 use quorate_client::{
     Client,
     recipes::{json, layout::KEYS_FOLDER, semaphore::Semaphore},
 };
-use tokio::time::Instant;
 
-use super::{
-    Instance, Session, Signals, child, names, rows, run_while_held, time_left, unless_interrupted,
-    values::holder_meta, waited,
-};
+use super::{Instance, Session, names, rows, values::holder_meta, waited, write};
 use crate::{Globals, connect, exit::Outcome};
 
 /// Commands of `semaphore`.
@@ -97,23 +93,23 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Run { key, permits, limit, meta, session, command } => {
             let meta = holder_meta(globals, &meta)?;
-            let since = Instant::now();
-            let mut signals = Signals::install()?;
-            let client = session.connect(globals, &mut signals).await?;
-            let mut semaphore =
-                client.semaphore(&key).on(session.name("semaphore")).permits(permits);
-            if let Some(limit) = limit {
-                semaphore = semaphore.limit(limit);
-            }
-            semaphore = semaphore.meta(meta);
-            if let Some(time_left) = time_left(globals, since) {
-                semaphore = semaphore.timeout(time_left);
-            }
-            let next = "`quorate semaphore show` names who has them";
-            let acquire = async { waited(semaphore.acquire().await, globals, &key, next) };
-            let guard = unless_interrupted(&client, &mut signals, acquire).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
-                .await
+            let request = async |client: &Client, time_left: Option<Duration>| {
+                let mut semaphore = client
+                    .semaphore(&key)
+                    .on(session.name("semaphore"))
+                    .permits(permits)
+                    .meta(meta);
+                if let Some(limit) = limit {
+                    semaphore = semaphore.limit(limit);
+                }
+                if let Some(time_left) = time_left {
+                    semaphore = semaphore.timeout(time_left);
+                }
+                let next = "`quorate semaphore show` names who has them";
+                waited(semaphore.acquire().await, globals, &key, next)
+            };
+
+            session.acquire(globals, request).await?.run(globals, &key, &command).await
         }
         Commands::Ls { instance } => {
             names::show_counted(globals, instance.name("semaphore"), KEYS_FOLDER, "clients").await
@@ -129,17 +125,13 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             ))
         }
         Commands::Resize { key, limit, instance } => {
-            let client = connect::writer(globals).await?;
-            let state = semaphore(&client, &key, &instance).resize(limit).await;
-            client.close().await;
-            let state = state?;
+            let resize =
+                async |client: &Client| semaphore(client, &key, &instance).resize(limit).await;
+            let state = write(globals, resize).await?;
             output.show(&json!({"limit": state.limit, "used": state.used}))
         }
         Commands::Rm { key, instance } => {
-            let client = connect::writer(globals).await?;
-            let deleted = semaphore(&client, &key, &instance).delete().await;
-            client.close().await;
-            Ok(deleted?)
+            write(globals, async |client| semaphore(client, &key, &instance).delete().await).await
         }
     }
 }

@@ -164,93 +164,13 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let admin =
         with_credentials(globals, Admin::new(&context::endpoints(globals)?)?.timeout(timeout))?;
     match command {
-        Commands::List { components } => {
-            let listed = admin.list_recipes(None).await?;
-            let short = |hash: &str| {
-                if output.is_json() { hash.to_owned() } else { shortened(hash).to_owned() }
-            };
-            let rows: Vec<Value> = if components {
-                listed.plugins.iter().map(|plugin| component(plugin, &short)).collect()
-            } else {
-                let of = |instance: &Instance| {
-                    listed.plugins.iter().find(|plugin| plugin.id == instance.plugin)
-                };
-                listed
-                    .instances
-                    .iter()
-                    .map(|instance| line(instance, of(instance), &short))
-                    .collect()
-            };
-            output.show(&rows)?;
-
-            let others: Vec<&str> = listed
-                .instances
-                .iter()
-                .filter(|instance| !instance.shipped.is_empty())
-                .map(|instance| instance.name.as_str())
-                .collect();
-            if let [first, ..] = others[..] {
-                output.remark(&format!(
-                    "this version has other components for {}; they are not replaced automatically: `quorate recipe \
-                     install --standard {first}`, then `quorate recipe activate {first}`",
-                    others.join(", ")
-                ));
-            }
-            Ok(())
-        }
+        Commands::List { components } => list(&admin, output, components).await,
         Commands::Describe { instance }
         | Commands::Instance(InstanceCommands::Describe { instance }) => {
-            let listed = admin.list_recipes(Some(&instance)).await?;
-            let found = listed.instances.iter().find(|found| found.name == instance);
-            let found = found.ok_or_else(|| {
-                Failure::new(
-                    Exit::NotFound,
-                    format!("no recipe instance {instance:?}; see `quorate recipe list`"),
-                )
-            })?;
-            let plugin = listed.plugins.iter().find(|plugin| plugin.id == found.plugin);
-
-            if output.is_json() {
-                let mut described = instance_json(found);
-                described["component"] =
-                    plugin.map(|plugin| component(plugin, &str::to_owned)).unwrap_or_default();
-                described["methods"] = plugin.map(methods).unwrap_or_default().into();
-                return output.show(&described);
-            }
-
-            output.show(&instance_json(found))?;
-            let rows = plugin.map(methods).unwrap_or_default();
-            if !rows.is_empty() {
-                output.line("")?;
-            }
-            output.show(&rows)
+            describe(&admin, output, &instance).await
         }
         Commands::Install { file, standard, signature } => {
-            let file = file.unwrap_or_else(|| PathBuf::from(standard.clone().unwrap_or_default()));
-            let bytes = match &standard {
-                Some(name) => shipped(name)?,
-                None => files::read(&file)?,
-            };
-            if bytes.len() > PLUGIN_MAX_BYTES {
-                return Err(Failure::usage(format!(
-                    "{}: too large: {} bytes, limit {PLUGIN_MAX_BYTES}",
-                    file.display(),
-                    bytes.len()
-                )));
-            }
-
-            let signature = match (&standard, &signature) {
-                (Some(_), None) => Vec::new(),
-                _ => sign::signature_of(&file, signature.as_deref())?,
-            };
-
-            let plugin = admin.install_signed(bytes, signature).await?;
-            output.show(&component(&plugin, &str::to_owned))?;
-            output.remark(&format!(
-                "installed; make an instance of it: quorate recipe activate {}",
-                plugin.name
-            ));
-            Ok(())
+            install(&admin, output, file, standard, signature).await
         }
         Commands::Activate { instance, component, config } => {
             let config = config.as_deref().map(files::read).transpose()?.unwrap_or_default();
@@ -293,6 +213,99 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             output.show(&instance_json(&admin.remove_instance(&instance).await?))
         }
     }
+}
+
+/// Lists the instances, or with `--components` the components.
+async fn list(admin: &Admin, output: Output, components: bool) -> Outcome {
+    let listed = admin.list_recipes(None).await?;
+    let short = |hash: &str| {
+        if output.is_json() { hash.to_owned() } else { shortened(hash).to_owned() }
+    };
+    let rows: Vec<Value> = if components {
+        listed.plugins.iter().map(|plugin| component(plugin, &short)).collect()
+    } else {
+        let of =
+            |instance: &Instance| listed.plugins.iter().find(|plugin| plugin.id == instance.plugin);
+        listed.instances.iter().map(|instance| line(instance, of(instance), &short)).collect()
+    };
+    output.show(&rows)?;
+
+    let others: Vec<&str> = listed
+        .instances
+        .iter()
+        .filter(|instance| !instance.shipped.is_empty())
+        .map(|instance| instance.name.as_str())
+        .collect();
+    if let [first, ..] = others[..] {
+        output.remark(&format!(
+                    "this version has other components for {}; they are not replaced automatically: `quorate recipe \
+                     install --standard {first}`, then `quorate recipe activate {first}`",
+                    others.join(", ")
+                ));
+    }
+    Ok(())
+}
+
+async fn describe(admin: &Admin, output: Output, instance: &str) -> Outcome {
+    let listed = admin.list_recipes(Some(instance)).await?;
+    let found = listed.instances.iter().find(|found| found.name == instance);
+    let found = found.ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("no recipe instance {instance:?}; see `quorate recipe list`"),
+        )
+    })?;
+    let plugin = listed.plugins.iter().find(|plugin| plugin.id == found.plugin);
+
+    if output.is_json() {
+        let mut described = instance_json(found);
+        described["component"] =
+            plugin.map(|plugin| component(plugin, &str::to_owned)).unwrap_or_default();
+        described["methods"] = plugin.map(methods).unwrap_or_default().into();
+        return output.show(&described);
+    }
+
+    output.show(&instance_json(found))?;
+    let rows = plugin.map(methods).unwrap_or_default();
+    if !rows.is_empty() {
+        output.line("")?;
+    }
+    output.show(&rows)
+}
+
+/// Installs the component in a file, or a standard recipe of this build.
+async fn install(
+    admin: &Admin,
+    output: Output,
+    file: Option<PathBuf>,
+    standard: Option<String>,
+    signature: Option<PathBuf>,
+) -> Outcome {
+    let file = file.unwrap_or_else(|| PathBuf::from(standard.clone().unwrap_or_default()));
+    let bytes = match &standard {
+        Some(name) => shipped(name)?,
+        None => files::read(&file)?,
+    };
+    if bytes.len() > PLUGIN_MAX_BYTES {
+        return Err(Failure::usage(format!(
+            "{}: too large: {} bytes, limit {PLUGIN_MAX_BYTES}",
+            file.display(),
+            bytes.len()
+        )));
+    }
+
+    let signature = match (&standard, &signature) {
+        (Some(_), None) => Vec::new(),
+        _ => sign::signature_of(&file, signature.as_deref())?,
+    };
+
+    let plugin = admin.install_signed(bytes, signature).await?;
+    output.show(&component(&plugin, &str::to_owned))?;
+    output.remark(&format!(
+        "installed; make an instance of it: quorate recipe activate {}",
+        plugin.name
+    ));
+    Ok(())
 }
 
 /// Waits for the end of a migration, and reports its progress.
