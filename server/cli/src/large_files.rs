@@ -47,7 +47,7 @@ pub struct Manifest {
 impl Manifest {
     /// Returns the manifest for a file of this size and hash.
     pub fn new(size: u64, hash: &[u8]) -> Self {
-        Self { size, sha256: hex(hash), part_bytes: PART_BYTES as u64 }
+        Self { size, sha256: hex::encode(hash), part_bytes: PART_BYTES as u64 }
     }
 
     /// Parses a manifest. Returns `None` if the data don't begin with the marker.
@@ -162,7 +162,7 @@ pub async fn fetch_into(
         sink(node.bytes())?;
     }
 
-    let found = hex(&hash.finalize());
+    let found = hex::encode(hash.finalize());
     if size != manifest.size || found != manifest.sha256 {
         return Err(Failure::failed(format!(
             "{path}: the parts make {size} bytes with sha256 {found}, the manifest says {} and {}; import it again",
@@ -284,10 +284,6 @@ pub async fn discard(client: &Client, path: &str, manifest: &Manifest) -> Result
         .or_else(ignore_missing)?;
     client.delete(place).await.or_else(ignore_missing)?;
     client.delete(hidden).await.or_else(ignore_missing)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

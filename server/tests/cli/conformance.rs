@@ -136,9 +136,7 @@ fn text_of(data: Option<&[u8]>) -> Value {
     match data {
         None => Value::Null,
         Some(data) if data.len() > 1000 => {
-            let digest: String =
-                Sha256::digest(data).iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({ "sha256": digest })
+            json!({ "sha256": hex::encode(Sha256::digest(data)) })
         }
         Some(data) => match std::str::from_utf8(data) {
             Ok(text) => text.into(),

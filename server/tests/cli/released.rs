@@ -75,8 +75,7 @@ async fn znode(client: &Client, path: &str) -> Option<Value> {
     };
     let acl = client.get_acl(path).await.expect("it is there").0;
     let stat = &node.stat;
-    let hash: String =
-        Sha256::digest(node.bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(Sha256::digest(node.bytes()));
     let bytes = node.data.as_ref().map_or(-1, |data| data.len() as i64);
     let acl: Vec<String> =
         acl.iter().map(|entry| format!("{}:{}", entry.identity, entry.permissions.0)).collect();

@@ -352,7 +352,7 @@ impl Set {
 
 /// Returns the hash under which a document is stored.
 pub(super) fn sha256(document: &[u8]) -> String {
-    Sha256::digest(document).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(document))
 }
 
 /// Converts an answer for a znode that may not exist.

@@ -16,6 +16,10 @@ use quorate_zookeeper_tests::{
         who_am_i,
     },
 };
+use rand_xoshiro::{
+    SplitMix64,
+    rand_core::{RngCore, SeedableRng},
+};
 
 /// Number of rounds, each a test of its own.
 pub(crate) const ROUNDS: u64 = 8;
@@ -41,15 +45,11 @@ const PATHS: [&str; 12] = [
 ];
 
 /// A random generator, SplitMix64: small, and the same on every machine.
-struct SeededRandom(u64);
+struct SeededRandom(SplitMix64);
 
 impl SeededRandom {
     fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % sides
+        self.0.next_u64() % sides
     }
 
     fn pick<T: Copy>(&mut self, of: &[T]) -> T {
@@ -71,7 +71,7 @@ pub(crate) fn run(left: SocketAddr, right: SocketAddr, round: u64) {
     let mut pair = Pair::new(left, right);
     let mut conns: Vec<Conn> = (0..3).map(|_| pair.open()).collect();
     for sequence in 0..sequences {
-        let mut dice = SeededRandom(round << 32 | sequence);
+        let mut dice = SeededRandom(SplitMix64::seed_from_u64(round << 32 | sequence));
         let root = format!("/random-{round}-{sequence}");
         pair.note(&format!("sequence {sequence} of round {round}"));
         pair.expect(conns[0], &create(&root, b"", 0), 0);
