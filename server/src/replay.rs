@@ -220,7 +220,7 @@ fn run(
     let mut trial = Trial::new(&state, admitted, instance, recipes);
     let mut decoder = Decoder::default();
     let mut calls = 0;
-    let mut known = has(&state, instance);
+    let mut known = has_instance(&state, instance);
 
     while let Some(entry) = reader.entry().map_err(|error| refused(file, error))? {
         let zxid = zxid_of(state.zxid_base(), entry.index);
@@ -251,7 +251,7 @@ fn run(
                 recipes,
             );
         }
-        known = known || has(&state, instance);
+        known = known || has_instance(&state, instance);
     }
 
     let Head { zxid, digest, cluster, .. } = facts.head;
@@ -286,13 +286,14 @@ fn run(
     })
 }
 
-fn has(state: &State, instance: &str) -> bool {
+fn has_instance(state: &State, instance: &str) -> bool {
     state.instance(instance).is_some()
 }
 
 fn is_call(command: &Command, instance: &str, applied: &Applied) -> bool {
-    let ran = matches!(&applied.reply, Some((_, _, Verdict::Answered { zxid, .. })) if *zxid == applied.zxid);
-    ran && matches!(&command.body, Body::Write { write: Write::Call(call), .. } if call.instance == instance)
+    let Some((_, _, Verdict::Answered { zxid, .. })) = &applied.reply else { return false };
+    let Body::Write { write: Write::Call(call), .. } = &command.body else { return false };
+    *zxid == applied.zxid && call.instance == instance
 }
 
 /// The run with the other component.
@@ -303,7 +304,7 @@ struct Trial<'a> {
     divergence: Option<Divergence>,
     /// Outputs of both runs that are not compared yet, while the instance migrates in the recording
     /// or has calls waiting from the migration.
-    meantime: Option<(Vec<VisibleOutput>, Vec<VisibleOutput>)>,
+    deferred: Option<(Vec<VisibleOutput>, Vec<VisibleOutput>)>,
 }
 
 impl<'a> Trial<'a> {
@@ -320,7 +321,7 @@ impl<'a> Trial<'a> {
             recorded: Vec::new(),
             against: vec![VisibleOutput::Activated(Err(failure))],
         });
-        Self { state, instance, plugin: id, divergence, meantime: None }
+        Self { state, instance, plugin: id, divergence, deferred: None }
     }
 
     fn skip(&mut self, zxid: Zxid) {
@@ -362,14 +363,14 @@ impl<'a> Trial<'a> {
             now.push(VisibleOutput::Activated(Err(failure)));
         }
 
-        let began = self.meantime.is_some();
+        let began = self.deferred.is_some();
         let migrates = recorded.is_some_and(|instance| instance.facts.status == Status::Migrating);
-        if let Some((then_before, now_before)) = self.meantime.take() {
+        if let Some((then_before, now_before)) = self.deferred.take() {
             then.splice(0..0, then_before);
             now.splice(0..0, now_before);
         }
         if migrates || began && recorded.is_some_and(|instance| instance.pending > 0) {
-            self.meantime = Some((then, now));
+            self.deferred = Some((then, now));
             return;
         }
 

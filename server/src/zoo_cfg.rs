@@ -26,7 +26,7 @@ pub struct Reading {
 pub struct ZooCfgError(String);
 
 /// How a key is handled.
-enum Fate {
+enum Handling {
     /// It becomes this setting, with the same value.
     Same(&'static str),
     /// It is not needed, for this reason.
@@ -37,92 +37,109 @@ enum Fate {
 
 /// Keys that are handled one by one. Keys that are evaluated together (ports, servers) are in
 /// [`read`].
-const KEY_HANDLING: &[(&str, Fate)] = &[
-    ("minSessionTimeout", Fate::Same("zookeeper.min_session_timeout_ms")),
-    ("maxSessionTimeout", Fate::Same("zookeeper.max_session_timeout_ms")),
-    ("maxClientCnxns", Fate::Same("zookeeper.max_client_cnxns")),
-    ("maxCnxns", Fate::Same("limits.connections")),
-    ("jute.maxbuffer", Fate::Same("zookeeper.max_buffer_bytes")),
-    ("4lw.commands.whitelist", Fate::Same("zookeeper.words")),
-    ("reconfigEnabled", Fate::Same("zookeeper.reconfig_enabled")),
-    ("snapCount", Fate::Same("raft.snapshot_entries")),
-    ("dataLogDir", Fate::NotNeeded("the log lies in the data directory, next to the snapshots")),
-    ("initLimit", Fate::NotNeeded("a follower may take as long as it needs to catch up")),
+const KEY_HANDLING: &[(&str, Handling)] = &[
+    ("minSessionTimeout", Handling::Same("zookeeper.min_session_timeout_ms")),
+    ("maxSessionTimeout", Handling::Same("zookeeper.max_session_timeout_ms")),
+    ("maxClientCnxns", Handling::Same("zookeeper.max_client_cnxns")),
+    ("maxCnxns", Handling::Same("limits.connections")),
+    ("jute.maxbuffer", Handling::Same("zookeeper.max_buffer_bytes")),
+    ("4lw.commands.whitelist", Handling::Same("zookeeper.words")),
+    ("reconfigEnabled", Handling::Same("zookeeper.reconfig_enabled")),
+    ("snapCount", Handling::Same("raft.snapshot_entries")),
+    (
+        "dataLogDir",
+        Handling::NotNeeded("the log lies in the data directory, next to the snapshots"),
+    ),
+    ("initLimit", Handling::NotNeeded("a follower may take as long as it needs to catch up")),
     (
         "syncLimit",
-        Fate::NotNeeded(
+        Handling::NotNeeded(
             "raft.heartbeat_ms and raft.election_min_ms decide when a silent node is given up",
         ),
     ),
-    ("electionAlg", Fate::NotNeeded("there is one way to elect a leader")),
-    ("electionPortBindRetry", Fate::NotNeeded("elections have no port of their own")),
-    ("cnxTimeout", Fate::NotNeeded("peers are dialled again until they answer")),
-    ("connectToLearnerMasterLimit", Fate::NotNeeded("peers are dialled again until they answer")),
-    ("leaderServes", Fate::NotNeeded("every node serves clients")),
-    ("standaloneEnabled", Fate::NotNeeded("one server in the list is a cluster of one")),
+    ("electionAlg", Handling::NotNeeded("there is one way to elect a leader")),
+    ("electionPortBindRetry", Handling::NotNeeded("elections have no port of their own")),
+    ("cnxTimeout", Handling::NotNeeded("peers are dialled again until they answer")),
+    (
+        "connectToLearnerMasterLimit",
+        Handling::NotNeeded("peers are dialled again until they answer"),
+    ),
+    ("leaderServes", Handling::NotNeeded("every node serves clients")),
+    ("standaloneEnabled", Handling::NotNeeded("one server in the list is a cluster of one")),
     (
         "quorumListenOnAllIPs",
-        Fate::NotNeeded("set listen.peer to 0.0.0.0:PORT and listen.advertise_peer to the host"),
+        Handling::NotNeeded(
+            "set listen.peer to 0.0.0.0:PORT and listen.advertise_peer to the host",
+        ),
     ),
-    ("preAllocSize", Fate::NotNeeded("log segments are preallocated")),
-    ("snapSizeLimitInKb", Fate::NotNeeded("raft.log_bytes bounds the log between snapshots")),
+    ("preAllocSize", Handling::NotNeeded("log segments are preallocated")),
+    ("snapSizeLimitInKb", Handling::NotNeeded("raft.log_bytes bounds the log between snapshots")),
     (
         "forceSync",
-        Fate::NotNeeded("every acknowledgement is synced; there is no option against it"),
+        Handling::NotNeeded("every acknowledgement is synced; there is no option against it"),
     ),
-    ("fsync.warningthresholdms", Fate::NotNeeded("slow syncs are in /metrics")),
-    ("autopurge.snapRetainCount", Fate::NotNeeded("snapshots and logs are purged by themselves")),
-    ("autopurge.purgeInterval", Fate::NotNeeded("snapshots and logs are purged by themselves")),
-    ("extendedTypesEnabled", Fate::NotNeeded("container and TTL znodes are always there")),
+    ("fsync.warningthresholdms", Handling::NotNeeded("slow syncs are in /metrics")),
+    (
+        "autopurge.snapRetainCount",
+        Handling::NotNeeded("snapshots and logs are purged by themselves"),
+    ),
+    ("autopurge.purgeInterval", Handling::NotNeeded("snapshots and logs are purged by themselves")),
+    ("extendedTypesEnabled", Handling::NotNeeded("container and TTL znodes are always there")),
     (
         "globalOutstandingLimit",
-        Fate::NotNeeded("limits.outstanding_bytes bounds what is unanswered, in bytes"),
+        Handling::NotNeeded("limits.outstanding_bytes bounds what is unanswered, in bytes"),
     ),
-    ("clientPortListenBacklog", Fate::NotNeeded("the system's own backlog is used")),
-    ("clientCnxnFactory", Fate::NotNeeded("there is one network layer, with TLS")),
-    ("serverCnxnFactory", Fate::NotNeeded("there is one network layer, with TLS")),
-    ("metricsProvider.className", Fate::NotNeeded("Prometheus reads /metrics at listen.http")),
-    ("metricsProvider.httpHost", Fate::NotNeeded("Prometheus reads /metrics at listen.http")),
-    ("metricsProvider.httpPort", Fate::NotNeeded("Prometheus reads /metrics at listen.http")),
-    ("metricsProvider.exportJvmInfo", Fate::NotNeeded("there is no Java virtual machine")),
-    ("admin.enableServer", Fate::NotNeeded("/commands/* are always there, at listen.http")),
-    ("admin.commandURL", Fate::NotNeeded("commands are at /commands")),
-    ("admin.idleTimeout", Fate::NotNeeded("idle HTTP connections are closed by themselves")),
-    ("syncEnabled", Fate::NotNeeded("learners keep logs and snapshots too")),
-    ("localSessionsEnabled", Fate::NotNeeded("every session is known to the whole cluster")),
+    ("clientPortListenBacklog", Handling::NotNeeded("the system's own backlog is used")),
+    ("clientCnxnFactory", Handling::NotNeeded("there is one network layer, with TLS")),
+    ("serverCnxnFactory", Handling::NotNeeded("there is one network layer, with TLS")),
+    ("metricsProvider.className", Handling::NotNeeded("Prometheus reads /metrics at listen.http")),
+    ("metricsProvider.httpHost", Handling::NotNeeded("Prometheus reads /metrics at listen.http")),
+    ("metricsProvider.httpPort", Handling::NotNeeded("Prometheus reads /metrics at listen.http")),
+    ("metricsProvider.exportJvmInfo", Handling::NotNeeded("there is no Java virtual machine")),
+    ("admin.enableServer", Handling::NotNeeded("/commands/* are always there, at listen.http")),
+    ("admin.commandURL", Handling::NotNeeded("commands are at /commands")),
+    ("admin.idleTimeout", Handling::NotNeeded("idle HTTP connections are closed by themselves")),
+    ("syncEnabled", Handling::NotNeeded("learners keep logs and snapshots too")),
+    ("localSessionsEnabled", Handling::NotNeeded("every session is known to the whole cluster")),
     (
         "localSessionsUpgradingEnabled",
-        Fate::NotNeeded("every session is known to the whole cluster"),
+        Handling::NotNeeded("every session is known to the whole cluster"),
     ),
-    ("enforceQuota", Fate::NotNeeded("hard limits of quotas are always enforced")),
+    ("enforceQuota", Handling::NotNeeded("hard limits of quotas are always enforced")),
     (
         "znode.container.checkIntervalMs",
-        Fate::NotNeeded("the leader looks for empty containers by itself"),
+        Handling::NotNeeded("the leader looks for empty containers by itself"),
     ),
     (
         "znode.container.maxPerMinute",
-        Fate::NotNeeded("the leader looks for empty containers by itself"),
+        Handling::NotNeeded("the leader looks for empty containers by itself"),
     ),
-    ("tcpKeepAlive", Fate::NotNeeded("silent connections are noticed by their pings")),
+    ("tcpKeepAlive", Handling::NotNeeded("silent connections are noticed by their pings")),
     (
         "DigestAuthenticationProvider.digestAlg",
-        Fate::Refused("digest identities are SHA-1 as clients expect"),
+        Handling::Refused("digest identities are SHA-1 as clients expect"),
     ),
-    ("skipACL", Fate::Refused("ACLs are always enforced")),
+    ("skipACL", Handling::Refused("ACLs are always enforced")),
     (
         "sessionRequireClientSASLAuth",
-        Fate::Refused("SASL is not offered; use TLS with client certificates (x509)"),
+        Handling::Refused("SASL is not offered; use TLS with client certificates (x509)"),
     ),
     (
         "enforce.auth.enabled",
-        Fate::Refused("it is not offered; use TLS with client certificates (x509)"),
+        Handling::Refused("it is not offered; use TLS with client certificates (x509)"),
     ),
-    ("quorum.auth.enableSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
-    ("quorum.auth.learnerRequireSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
-    ("quorum.auth.serverRequireSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
+    ("quorum.auth.enableSasl", Handling::Refused("SASL is not offered; use TLS between nodes")),
+    (
+        "quorum.auth.learnerRequireSasl",
+        Handling::Refused("SASL is not offered; use TLS between nodes"),
+    ),
+    (
+        "quorum.auth.serverRequireSasl",
+        Handling::Refused("SASL is not offered; use TLS between nodes"),
+    ),
     (
         "readonlymode.enabled",
-        Fate::NotNeeded(
+        Handling::NotNeeded(
             "there is no read-only mode: without a quorum no client gets in; see docs/zookeeper.md",
         ),
     ),
@@ -247,13 +264,13 @@ pub fn read(
 
     reading.notes = notes;
     for (place, key, value) in lines {
-        account(&mut reading, &place, &key, value)?;
+        convert_line(&mut reading, &place, &key, value)?;
     }
     Ok(reading)
 }
 
 /// Handles a line that does not depend on others.
-fn account(
+fn convert_line(
     reading: &mut Reading,
     place: &str,
     key: &str,
@@ -266,9 +283,10 @@ fn account(
         return Ok(());
     }
 
-    let fate = KEY_HANDLING.iter().find(|(known, _)| *known == key).map(|(_, fate)| fate);
-    match fate {
-        Some(Fate::Same(ours)) => {
+    let handling =
+        KEY_HANDLING.iter().find(|(known, _)| *known == key).map(|(_, handling)| handling);
+    match handling {
+        Some(Handling::Same(ours)) => {
             // In ZooKeeper, these values mean the default.
             if (key == "maxCnxns" && value == "0")
                 || (key.ends_with("SessionTimeout") && value == "-1")
@@ -283,10 +301,10 @@ fn account(
             };
             reading.settings.push((ours, value, format!("{place} {key}")));
         }
-        Some(Fate::NotNeeded(reason)) => {
+        Some(Handling::NotNeeded(reason)) => {
             reading.notes.push(format!("{place}: {key} is not needed: {reason}"))
         }
-        Some(Fate::Refused(reason)) => {
+        Some(Handling::Refused(reason)) => {
             let off = matches!(value.as_str(), "false" | "no" | "SHA1" | "SHA-1" | "");
             if !off {
                 return Err(ZooCfgError(format!(
@@ -378,7 +396,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
         Some("observer") => {
             return Err(wrong(
                 "observers are no first members: leave the line out, and `quorate member add` that node when the cluster \
-                 lives",
+                 is running",
             ));
         }
         Some(_) => return Err(wrong("the role is neither participant nor observer")),

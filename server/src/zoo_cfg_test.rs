@@ -60,8 +60,8 @@ fn an_ensemble_becomes_a_cluster() {
 
 #[test]
 fn every_mapped_key_is_one_of_ours() {
-    for (old, fate) in KEY_HANDLING {
-        if let Fate::Same(ours) = fate {
+    for (old, handling) in KEY_HANDLING {
+        if let Handling::Same(ours) = handling {
             assert!(KEYS.iter().any(|key| key.name == *ours), "{old} -> {ours}");
         }
     }
@@ -100,7 +100,7 @@ fn unknown_keys_and_families_are_named() {
 }
 
 #[test]
-fn an_address_that_nobody_reaches_is_noted_and_quotes_are_ignored() {
+fn an_unreachable_address_is_noted_and_quotes_are_ignored() {
     let text = "dataDir=\"/d\"\nserver.1=0.0.0.0:2888:3888\nserver.2=\"zk2:2888:3888\"\n";
     let reading = read("z", text, &with_id("1")).expect("good");
     assert_eq!(setting(&reading, "cluster.join"), Some("0.0.0.0:2888,zk2:2888"));

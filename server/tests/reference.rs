@@ -3,7 +3,7 @@
 //!
 //! `cargo xtask fix` runs this test with `QUORATE_WRITE_DOCS=1`, which writes the pages; without it
 //! the test compares them. It also checks that the page of errors has every code. Not here: the
-//! texts, which stand beside the code.
+//! texts, which are beside the code.
 
 use std::{fs, path::PathBuf};
 
@@ -25,7 +25,7 @@ fn docs(page: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page)
 }
 
-/// Writes or compares what stands between the two marks of a page.
+/// Writes or compares the text between the two marks of a page.
 fn compare(page: &str, generated: &str) {
     let old = fs::read_to_string(docs(page)).expect("the page exists");
     let (before, rest) = old.split_once(BEGIN).expect("the page has the first mark");
@@ -38,7 +38,7 @@ fn compare(page: &str, generated: &str) {
     }
 }
 
-/// Text for a paragraph or a table cell. What stands in backticks is left alone.
+/// Text for a paragraph or a table cell. Text in backticks is left alone.
 fn markdown(text: &str) -> String {
     let parts = text.split('`').enumerate().map(|(at, part)| {
         if at % 2 == 1 { part.into() } else { part.replace('<', "\\<").replace('*', "\\*") }

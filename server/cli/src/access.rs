@@ -280,7 +280,14 @@ pub async fn run_role(globals: &Globals, command: RoleCommands) -> Outcome {
         RoleCommands::Ls => {
             let all = admin.access().await?;
             let role = |holder: &Holder| {
-                Some(holder.identity.as_ref().filter(|who| who.scheme == "role")?.id.clone())
+                Some(
+                    holder
+                        .identity
+                        .as_ref()
+                        .filter(|identity| identity.scheme == "role")?
+                        .id
+                        .clone(),
+                )
             };
 
             let rows = all.holders.iter().filter_map(|holder| {

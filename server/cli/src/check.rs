@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(warned(LOOPBACK_WARNING).0, Verdict::Ok);
         assert_eq!(worst(v1::StatusReply::default()), (Verdict::Critical, "quorum"));
 
-        let nobody = examine(&[("h:1".into(), Err("refused".into()))]);
-        assert_eq!(nobody.iter().map(|finding| finding.verdict).max(), Some(Verdict::Unknown));
+        let unanswered = examine(&[("h:1".into(), Err("refused".into()))]);
+        assert_eq!(unanswered.iter().map(|finding| finding.verdict).max(), Some(Verdict::Unknown));
     }
 }

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_unreachable_member_has_not_told_is_left_out() {
+    fn an_unreachable_member_is_shown_without_numbers() {
         let up = v1::Member {
             id: 1,
             name: "db1".into(),
@@ -357,7 +357,7 @@ mod tests {
         assert_eq!((&table[0]["version"], &table[1]["version"]), (&json!("1"), &Value::Null));
         assert!(
             member_table(&[v1::Member::default()])[0].get("name").is_none(),
-            "nobody has a name"
+            "no member has a name"
         );
     }
 

@@ -1,8 +1,8 @@
 //! The commands for znodes: get, set, create, rm, deleteall, ls, tree, stat, sync and whoami.
 //!
 //! Names and behaviour are those of zkCli if it has the command. If `import` has stored a large
-//! file in parts, `get` returns the complete file, and listings omit the parts (`large_files.rs`). Not
-//! here: editing in place, copying, searching.
+//! file in parts, `get` returns the complete file, and listings omit the parts (`large_files.rs`).
+//! Not here: editing in place, copying, searching.
 
 use std::{
     path::{Path, PathBuf},

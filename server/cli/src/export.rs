@@ -87,8 +87,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     bar.finish_and_clear();
     let done = done?;
 
-    for trouble in done.failed.iter().take(20) {
-        globals.output().remark(trouble);
+    for problem in done.failed.iter().take(20) {
+        globals.output().remark(problem);
     }
     if done.left_out {
         globals.output().remark(&format!("left out {RECIPES_ROOT}: {}", import::RECIPES_ONLY));

@@ -133,13 +133,13 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let done = done?;
 
     let total = files + found.bad.len() as u64;
-    let mut troubles = found.bad;
-    troubles.extend(done.failed);
-    for trouble in troubles.iter().take(SHOWN_MAX) {
-        globals.output().remark(trouble);
+    let mut problems = found.bad;
+    problems.extend(done.failed);
+    for error in problems.iter().take(SHOWN_MAX) {
+        globals.output().remark(error);
     }
-    if troubles.len() > SHOWN_MAX {
-        globals.output().remark(&format!("... and {} more", troubles.len() - SHOWN_MAX));
+    if problems.len() > SHOWN_MAX {
+        globals.output().remark(&format!("... and {} more", problems.len() - SHOWN_MAX));
     }
 
     let seconds = started.elapsed().as_secs_f64();
@@ -151,7 +151,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         "replaced": done.replaced,
         "skipped_links": found.links,
         "skipped_special": found.special,
-        "failed": troubles.len(),
+        "failed": problems.len(),
         "seconds": (seconds * 1000.0).round() / 1000.0,
     });
     if globals.output().is_json() {
@@ -160,15 +160,22 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         globals.output().line(&format!(
             "{} files and {} folders, {} bytes in {seconds:.1} s; {} in parts, {} replaced; skipped {} symbolic links and \
              {} special files; {} failed",
-            done.files, done.folders, done.bytes, done.in_parts, done.replaced, found.links, found.special, troubles.len()
+            done.files,
+done.folders,
+done.bytes,
+done.in_parts,
+done.replaced,
+found.links,
+found.special,
+problems.len()
         ))?;
     }
 
-    if troubles.is_empty() {
+    if problems.is_empty() {
         return Ok(());
     }
     let exit = if done.files < files { done.exit.unwrap_or(Exit::Failed) } else { Exit::Failed };
-    Err(Failure::new(exit, format!("{} of {total} files could not be stored", troubles.len())))
+    Err(Failure::new(exit, format!("{} of {total} files could not be stored", problems.len())))
 }
 
 /// Returns a progress bar on a terminal, and an invisible one otherwise.
@@ -347,18 +354,19 @@ async fn import(
         let mut queue: VecDeque<Item> = std::mem::take(&mut waiting).into();
         let mut bytes_in_flight = 0usize;
         let mut cost = std::collections::BTreeMap::new();
-        let mut flying = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         let mut number = 0u64;
 
         loop {
-            while flying.len() < FILES_AT_ONCE
-                && (bytes_in_flight < BYTES_AT_ONCE || flying.is_empty())
+            while in_flight.len() < FILES_AT_ONCE
+                && (bytes_in_flight < BYTES_AT_ONCE || in_flight.is_empty())
             {
                 let Some(item) = queue.pop_front() else { break };
                 let weight = usize::try_from(item.size)
                     .unwrap_or(usize::MAX)
                     .min(large_files::PART_BYTES * large_files::PARTS_AT_ONCE);
-                (bytes_in_flight, number) = (bytes_in_flight + weight, number + 1);
+                bytes_in_flight += weight;
+                number += 1;
                 cost.insert(number, weight);
                 let tag = number;
                 let mut storing = Box::pin(async move { (tag, store(client, &item).await, item) });
@@ -366,15 +374,15 @@ async fn import(
                 // those of its children.
                 match futures::poll!(&mut storing) {
                     std::task::Poll::Ready(ready) => {
-                        flying.push(futures::future::Either::Left(std::future::ready(ready)))
+                        in_flight.push(futures::future::Either::Left(std::future::ready(ready)))
                     }
                     std::task::Poll::Pending => {
-                        flying.push(futures::future::Either::Right(storing))
+                        in_flight.push(futures::future::Either::Right(storing))
                     }
                 }
             }
 
-            let Some((tag, stored, item)) = flying.next().await else { break };
+            let Some((tag, stored, item)) = in_flight.next().await else { break };
             bytes_in_flight -= cost.remove(&tag).unwrap_or(0);
             match stored {
                 Ok(stored) => {
@@ -390,20 +398,20 @@ async fn import(
                         bar.set_message(format!("{} files", done.files));
                     }
                 }
-                Err(trouble) if trouble.passes() => again.push((item, trouble)),
-                Err(trouble) => done.fail(&item, &trouble),
+                Err(error) if error.is_temporary() => again.push((item, error)),
+                Err(error) => done.fail(&item, &error),
             }
         }
 
         // If every failure is a missing parent, another round can't help, because no parent is
         // being retried.
-        let hope = again.iter().any(|(_, trouble)| !trouble.is_missing_parent());
-        let patient = last_success.elapsed() < args.patience;
-        for (item, trouble) in again {
-            if hope && patient {
+        let can_succeed = again.iter().any(|(_, error)| !error.is_missing_parent());
+        let has_time = last_success.elapsed() < args.patience;
+        for (item, error) in again {
+            if can_succeed && has_time {
                 waiting.push(item);
             } else {
-                done.fail(&item, &trouble);
+                done.fail(&item, &error);
             }
         }
 
@@ -416,8 +424,8 @@ async fn import(
 }
 
 impl Done {
-    fn fail(&mut self, item: &Item, trouble: &ItemError) {
-        let (text, exit) = match trouble {
+    fn fail(&mut self, item: &Item, error: &ItemError) {
+        let (text, exit) = match error {
             ItemError::Cluster(error) => (error.to_string(), exit_of(error.code())),
             ItemError::Local(failure) => (failure.text.clone(), failure.exit),
         };
@@ -438,7 +446,7 @@ enum ItemError {
 impl ItemError {
     /// Whether a retry may succeed. All writes create or replace, so they can be repeated even if
     /// their outcome is unknown.
-    fn passes(&self) -> bool {
+    fn is_temporary(&self) -> bool {
         match self {
             ItemError::Cluster(error) => {
                 matches!(error.retry(), Retry::Safe | Retry::Unknown)
@@ -529,12 +537,12 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
 
     let replaced = match stored.await {
         Ok(replaced) => replaced,
-        Err(trouble) => {
+        Err(error) => {
             // A retry continues with the parts that are already stored.
-            if !trouble.passes() {
+            if !error.is_temporary() {
                 large_files::discard(client, path, &manifest).await?;
             }
-            return Err(trouble);
+            return Err(error);
         }
     };
 

@@ -84,7 +84,7 @@ impl Manifest {
 
     /// Returns the path of a part of the file at `path`.
     pub fn part(&self, path: &str, number: u64) -> String {
-        format!("{}/{}/{number:08}", place(path), self.folder())
+        format!("{}/{}/{number:08}", parts_root(path), self.folder())
     }
 }
 
@@ -94,7 +94,7 @@ pub fn needed(data: &[u8]) -> bool {
 }
 
 /// Returns the path below which all parts of a file are.
-fn place(file: &str) -> String {
+fn parts_root(file: &str) -> String {
     let parent = path::parent_of(file).unwrap_or("/");
     path::join(&path::join(parent, HIDDEN), path::name_of(file))
 }
@@ -109,18 +109,18 @@ pub async fn store(
     manifest: &Manifest,
     part: impl Fn(u64) -> Outcome<Bytes>,
 ) -> Outcome {
-    let place = place(path);
-    let folder = format!("{place}/{}", manifest.folder());
-    let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
+    let parts_root = parts_root(path);
+    let folder = format!("{parts_root}/{}", manifest.folder());
+    let hidden = path::parent_of(&parts_root).unwrap_or("/").to_owned();
     let empty = |path: &str| {
         let create = Create { path: path.into(), acl: Acl::open(), ..Create::default() };
         Step::CreateIfAbsent(create)
     };
-    client.multi(vec![empty(&hidden), empty(&place), empty(&folder)]).await?;
+    client.multi(vec![empty(&hidden), empty(&parts_root), empty(&folder)]).await?;
 
-    let there: std::collections::BTreeSet<String> =
+    let stored: std::collections::BTreeSet<String> =
         client.children(&folder).await?.into_iter().collect();
-    let missing = (0..manifest.count()).filter(|number| !there.contains(&format!("{number:08}")));
+    let missing = (0..manifest.count()).filter(|number| !stored.contains(&format!("{number:08}")));
     stream::iter(missing.map(Ok::<u64, Failure>))
         .try_for_each_concurrent(PARTS_AT_ONCE, |number| {
             let data = part(number);
@@ -193,28 +193,28 @@ pub async fn sweep(client: &Client, path: &str, keep: Option<&Manifest>) -> Resu
     if path == "/" {
         return Ok(());
     }
-    let place = place(path);
+    let parts_root = parts_root(path);
     let ignore_missing =
         |error: Error| if error.code() == Code::NoNode { Ok(()) } else { Err(error) };
 
     let Some(keep) = keep else {
-        if client.exists(&place).await?.is_none() {
+        if client.exists(&parts_root).await?.is_none() {
             return Ok(());
         }
-        client.delete_tree(&place).await.map(|_| ()).or_else(ignore_missing)?;
+        client.delete_tree(&parts_root).await.map(|_| ()).or_else(ignore_missing)?;
         // If this was the last file in parts, its hidden parent is deleted, too. That fails if
         // another import uses it.
-        let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
+        let hidden = path::parent_of(&parts_root).unwrap_or("/").to_owned();
         return match client.delete(hidden).await {
             Err(error) if matches!(error.code(), Code::NotEmpty | Code::NoNode) => Ok(()),
             other => other,
         };
     };
 
-    for name in client.children(&place).await? {
+    for name in client.children(&parts_root).await? {
         if name != keep.folder() {
             client
-                .delete_tree(format!("{place}/{name}"))
+                .delete_tree(format!("{parts_root}/{name}"))
                 .await
                 .map(|_| ())
                 .or_else(ignore_missing)?;
@@ -271,18 +271,18 @@ pub async fn put(client: &Client, path: &str, data: Bytes) -> Result<Put, Error>
 ///
 /// Errors: those of the cluster.
 pub async fn discard(client: &Client, path: &str, manifest: &Manifest) -> Result<(), Error> {
-    let place = place(path);
-    let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
+    let parts_root = parts_root(path);
+    let hidden = path::parent_of(&parts_root).unwrap_or("/").to_owned();
     let ignore_missing = |error: Error| match error.code() {
         Code::NoNode | Code::NotEmpty => Ok(()),
         _ => Err(error),
     };
     client
-        .delete_tree(format!("{place}/{}", manifest.folder()))
+        .delete_tree(format!("{parts_root}/{}", manifest.folder()))
         .await
         .map(drop)
         .or_else(ignore_missing)?;
-    client.delete(place).await.or_else(ignore_missing)?;
+    client.delete(parts_root).await.or_else(ignore_missing)?;
     client.delete(hidden).await.or_else(ignore_missing)
 }
 

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_stand_below_their_headings() {
+    fn columns_are_below_their_headings() {
         let rows = json!([{"id": 1, "role": "leader"}, {"id": 12, "role": "follower"}]);
         assert_eq!(table(&rows), "ID  ROLE\n 1  leader\n12  follower");
     }

@@ -126,12 +126,12 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Ca { dir, days } => {
             let made = [(PEER_CA, "quorate peer CA"), (CLIENT_CA, "quorate client CA")].map(
                 |(file, name)| {
-                    (file.to_owned(), tls::authority(name, valid(days)).map_err(Failure::usage))
+                    (file.to_owned(), tls::authority(name, validity(days)).map_err(Failure::usage))
                 },
             );
             write(globals, &dir, made)?;
             globals.output().remark(&format!(
-                "Keep {0}/*.key where no server is: whoever has them can make members and clients.\n\
+                "Keep {0}/*.key where no server is: anyone who has them can create members and clients.\n\
                  Next, for each node: quorate cert node --dir {0} --id 1 --host db1",
                 dir.display()
             ));
@@ -139,7 +139,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Node { id, host, place } => {
             let mut hosts: Vec<String> =
-                host.iter().map(|host| bare(host)).collect::<Outcome<_>>()?;
+                host.iter().map(|host| bare_host(host)).collect::<Outcome<_>>()?;
             hosts.extend(LOCAL_HOSTS.map(String::from));
             hosts.sort();
             hosts.dedup();
@@ -149,11 +149,11 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             let made = [
                 (
                     format!("node-{id}-peer"),
-                    peers.peer(id, &hosts, valid(place.days)).map_err(Failure::usage),
+                    peers.peer(id, &hosts, validity(place.days)).map_err(Failure::usage),
                 ),
                 (
                     format!("node-{id}-client"),
-                    clients.server(id, &hosts, valid(place.days)).map_err(Failure::usage),
+                    clients.server(id, &hosts, validity(place.days)).map_err(Failure::usage),
                 ),
             ];
 
@@ -176,7 +176,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
 
             let made = place
                 .authority(CLIENT_CA)?
-                .client(&name, valid(place.days))
+                .client(&name, validity(place.days))
                 .map_err(Failure::usage);
             let file = format!("client-{name}");
             let out = place.out();
@@ -287,12 +287,12 @@ impl Place {
     }
 }
 
-fn valid(days: u32) -> Duration {
+fn validity(days: u32) -> Duration {
     Duration::from_secs(u64::from(days) * 86_400)
 }
 
 /// Returns a host without its port and brackets, as certificates contain it.
-fn bare(host: &str) -> Outcome<String> {
+fn bare_host(host: &str) -> Outcome<String> {
     let text = host.trim().trim_matches(['[', ']']);
     let name =
         text.chars().all(|c| c.is_ascii_alphanumeric() || "-._*".contains(c)) && !text.is_empty();
@@ -380,10 +380,10 @@ mod tests {
 
     #[test]
     fn hosts_are_names_or_addresses() {
-        assert_eq!(bare("[::1]").expect("an address"), "::1");
-        assert_eq!(bare("*.db.example").expect("a pattern"), "*.db.example");
+        assert_eq!(bare_host("[::1]").expect("an address"), "::1");
+        assert_eq!(bare_host("*.db.example").expect("a pattern"), "*.db.example");
         for wrong in ["", "db1:2281", "a b", "ü"] {
-            assert_eq!(bare(wrong).expect_err(wrong).exit, Exit::Usage);
+            assert_eq!(bare_host(wrong).expect_err(wrong).exit, Exit::Usage);
         }
     }
 }

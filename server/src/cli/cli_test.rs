@@ -13,7 +13,7 @@ fn the_command_line_is_well_formed() {
 }
 
 #[test]
-fn every_verb_is_there_and_helps_with_an_example() {
+fn every_command_exists_and_has_an_example_in_its_help() {
     let command = Cli::command();
     let names: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
     for expected in [
@@ -88,7 +88,7 @@ fn every_verb_is_there_and_helps_with_an_example() {
 }
 
 #[test]
-fn flags_of_every_verb_stay_out_of_help() {
+fn global_flags_stay_out_of_help() {
     let mut command = Cli::command();
     assert!(!command.render_long_help().to_string().contains("--endpoints"));
     let parsed = Cli::try_parse_from([

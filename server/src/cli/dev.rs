@@ -148,8 +148,8 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
 async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     let started = Instant::now();
     let mut stop = Stop::new()?;
-    let (ended, mut endings) = mpsc::unbounded_channel();
-    let mut layout = choose(globals, args, dir)?;
+    let (ended, mut exits) = mpsc::unbounded_channel();
+    let mut layout = load_or_create_layout(globals, args, dir)?;
 
     // On standard error, because programs expect the addresses in the first line of standard
     // output.
@@ -171,13 +171,13 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
             ended: ended.clone(),
         };
         let ready = tokio::select! {
-            ready = dev.start(&mut endings) => ready,
+            ready = dev.start(&mut exits) => ready,
             () = stop.wait() => Err(Failure::failed("interrupted")),
         };
         match ready {
             Ok(()) => break dev,
             Err(failure) => {
-                dev.end(&mut stop, &mut endings, true).await;
+                dev.stop_all(&mut stop, &mut exits, true).await;
                 let port_taken = failure.text.contains("is the port taken");
                 if !(port_taken && fresh && args.random_ports && attempt < RANDOM_ATTEMPTS) {
                     return Err(failure);
@@ -187,7 +187,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
                     fs::remove_dir_all(dir.join(format!("node-{id}")))?;
                 }
                 fs::remove_file(layout_file(dir))?;
-                layout = choose(globals, args, dir)?;
+                layout = load_or_create_layout(globals, args, dir)?;
             }
         }
     };
@@ -206,11 +206,11 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     loop {
         tokio::select! {
             () = stop.wait() => break,
-            Some((id, pid, status)) = endings.recv() => dev.note_end(globals, id, pid, &status),
+            Some((id, pid, status)) = exits.recv() => dev.handle_exit(globals, id, pid, &status),
             line = next_line(&mut lines) => match line {
                 None => break,
                 Some(line) => {
-                    if !dev.obey(globals, line.trim()).await? {
+                    if !dev.run_command(globals, line.trim()).await? {
                         break;
                     }
                     if interactive {
@@ -222,7 +222,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     }
 
     globals.output().remark("Draining; Ctrl-C again stops it at once.");
-    dev.end(&mut stop, &mut endings, false).await;
+    dev.stop_all(&mut stop, &mut exits, false).await;
     Ok(())
 }
 
@@ -260,7 +260,7 @@ fn layout_file(dir: &Path) -> PathBuf {
 }
 
 /// Returns the layout of the existing data, or a new one on free ports.
-fn choose(globals: &Globals, args: &Args, dir: &Path) -> Outcome<Layout> {
+fn load_or_create_layout(globals: &Globals, args: &Args, dir: &Path) -> Outcome<Layout> {
     let file = layout_file(dir);
     let layout = match fs::read(&file) {
         Ok(text) => {
@@ -360,7 +360,7 @@ impl Dev {
     /// installed.
     async fn start(
         &mut self,
-        endings: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
+        exits: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
     ) -> Outcome {
         for id in 1..=self.layout.ports.len() {
             let member = self.spawn(id)?;
@@ -368,7 +368,7 @@ impl Dev {
         }
 
         let ended = async {
-            match endings.recv().await {
+            match exits.recv().await {
                 Some((id, _, _)) => id,
                 None => std::future::pending().await,
             }
@@ -377,7 +377,8 @@ impl Dev {
             ready = timeout(READY_DEADLINE, self.become_ready()) => match ready {
                 Ok(ready) => ready?,
                 Err(_) => {
-                    let text = format!("not ready after {} s{}", READY_DEADLINE.as_secs(), self.last_lines());
+                    let seconds = READY_DEADLINE.as_secs();
+                    let text = format!("not ready after {seconds} s{}", self.last_lines());
                     return Err(Failure::failed(text));
                 }
             },
@@ -386,7 +387,8 @@ impl Dev {
                     member.pid = None;
                 }
                 let log = self.log(id);
-                return Err(Failure::failed(format!("node {id} ended: {}; see {}", last_line(&log), log.display())));
+                let text = format!("node {id} ended: {}; see {}", last_line(&log), log.display());
+                return Err(Failure::failed(text));
             }
         }
 
@@ -516,8 +518,8 @@ impl Dev {
                 tokio::select! {
                     status = child.wait() => break status,
                     Some(signal) = requested.recv() => {
-                        let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-                        if let Some(pid) = pid {
+                        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
+                        if let Some(pid) = pid.and_then(Pid::from_raw) {
                             // The process may have exited just now; then no signal is needed.
                             let _ = kill_process(pid, signal);
                         }
@@ -571,7 +573,7 @@ impl Dev {
         output.line(&text)
     }
 
-    fn note_end(
+    fn handle_exit(
         &mut self,
         globals: &Globals,
         id: usize,
@@ -592,7 +594,7 @@ impl Dev {
     }
 
     /// Runs one command of the prompt. Returns `false` for `quit`.
-    async fn obey(&mut self, globals: &Globals, line: &str) -> Outcome<bool> {
+    async fn run_command(&mut self, globals: &Globals, line: &str) -> Outcome<bool> {
         let output = globals.output();
         let (command, argument) = line.split_once(' ').unwrap_or((line, ""));
         let known = argument
@@ -620,7 +622,7 @@ impl Dev {
                 match (command, member.pid) {
                     ("restart", pid) => {
                         if pid.is_some() {
-                            self.end_one(id).await;
+                            self.kill_one(id).await;
                         }
                         self.members[id - 1] = self.spawn(id)?;
                         output.line(&format!("node {id} is starting"))?;
@@ -648,7 +650,7 @@ impl Dev {
     }
 
     /// Kills one node and waits until its ports are free.
-    async fn end_one(&mut self, id: usize) {
+    async fn kill_one(&mut self, id: usize) {
         let member = &mut self.members[id - 1];
         let _ = member.signals.send(Signal::KILL);
         // The task that waits for the process drops its receiver when the process has exited.
@@ -681,10 +683,10 @@ impl Dev {
     }
 
     /// Stops all nodes. Drains them first, unless `at_once` is set or another interruption arrives.
-    async fn end(
+    async fn stop_all(
         &mut self,
         stop: &mut Stop,
-        endings: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
+        exits: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
         at_once: bool,
     ) {
         let signal_all = |members: &[Member], signal: Signal| {
@@ -702,7 +704,7 @@ impl Dev {
 
         while self.members.iter().any(|member| member.pid.is_some()) {
             let ended = tokio::select! {
-                ended = timeout_at(deadline, endings.recv()) => ended.ok().flatten(),
+                ended = timeout_at(deadline, exits.recv()) => ended.ok().flatten(),
                 () = stop.wait(), if !killed => None,
             };
             match ended {
@@ -826,25 +828,32 @@ mod tests {
     #[test]
     fn the_layout_is_kept_with_the_data() {
         let dir = tempfile::tempdir().expect("a folder");
-        let first = choose(&globals(), &args(Some(3), true), dir.path()).expect("free ports");
+        let first = load_or_create_layout(&globals(), &args(Some(3), true), dir.path())
+            .expect("free ports");
         let mut ports: Vec<u16> = first.ports.iter().flatten().copied().collect();
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 12, "all ports differ");
-        assert_eq!(choose(&globals(), &args(None, false), dir.path()).expect("the same"), first);
         assert_eq!(
-            choose(&globals(), &args(Some(1), true), dir.path()).expect_err("another").exit,
+            load_or_create_layout(&globals(), &args(None, false), dir.path()).expect("the same"),
+            first
+        );
+        assert_eq!(
+            load_or_create_layout(&globals(), &args(Some(1), true), dir.path())
+                .expect_err("another")
+                .exit,
             Exit::Usage
         );
     }
 
     #[test]
-    fn a_taken_port_is_named_with_the_way_out() {
+    fn a_taken_port_is_named_with_the_next_step() {
         let dir = tempfile::tempdir().expect("a folder");
         let occupied = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
         let port = occupied.local_addr().expect("bound").port();
         save(dir.path(), &Layout { initialised: false, ports: vec![[port; 4]] }).expect("written");
-        let failure = choose(&globals(), &args(None, false), dir.path()).expect_err("taken");
+        let failure =
+            load_or_create_layout(&globals(), &args(None, false), dir.path()).expect_err("taken");
         assert_eq!(failure.exit, Exit::Usage);
         assert!(
             failure

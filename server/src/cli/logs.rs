@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_site_says_so_much_a_second_and_goes_on_in_the_next() {
+    fn a_call_site_logs_a_limited_number_of_events_in_each_second() {
         let limit = SiteLimit::default();
         let site =
             tracing::callsite!(name: "site", kind: tracing::metadata::Kind::EVENT, fields: a);

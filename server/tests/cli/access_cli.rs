@@ -13,16 +13,16 @@ use serde_json::Value;
 
 use crate::{
     serve::{BINARY, Three},
-    support::PATIENCE,
+    support::TIMEOUT,
 };
 
-struct Stage {
+struct Setup {
     dir: tempfile::TempDir,
     nodes: Three,
     endpoints: String,
 }
 
-impl Stage {
+impl Setup {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         for line in [
@@ -49,10 +49,10 @@ impl Stage {
         let nodes = Three::start(|_| "true".into(), &flags);
         let hosts: Vec<&str> = nodes.nodes.iter().map(|node| node.client.as_str()).collect();
         let endpoints = format!("quorates://{}?ca={}", hosts.join(","), file("client-ca.crt"));
-        let stage = Self { dir, nodes, endpoints };
-        let members = stage.until("cluster init");
-        assert!(stage.nodes.nodes.iter().all(|node| members.contains(&node.client)), "{members}");
-        stage
+        let setup = Self { dir, nodes, endpoints };
+        let members = setup.until("cluster init");
+        assert!(setup.nodes.nodes.iter().all(|node| members.contains(&node.client)), "{members}");
+        setup
     }
 
     /// Runs a line in a shell, with the cluster's settings in the environment.
@@ -85,7 +85,7 @@ impl Stage {
 
     /// Repeats a command until it succeeds, and returns its output. A new cluster needs a moment.
     fn until(&self, arguments: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let output = self.shell(&format!("quorate {arguments}"));
             if output.status.success() {
@@ -103,40 +103,40 @@ impl Stage {
 
 #[test]
 fn operators_services_and_devices_get_their_permissions() {
-    let stage = Stage::new();
-    assert!(stage.says("quorate whoami").contains("127.0.0.1"));
-    stage.until("access grant x509:CN=billing write /billing");
-    let no = stage.refused("quorate access test x509:CN=billing write /orders", 5);
+    let setup = Setup::new();
+    assert!(setup.says("quorate whoami").contains("127.0.0.1"));
+    setup.until("access grant x509:CN=billing write /billing");
+    let no = setup.refused("quorate access test x509:CN=billing write /orders", 5);
     assert!(
         no.contains("no") && no.contains("quorate access grant x509:CN=billing write /orders"),
         "{no}"
     );
-    assert!(stage.says("quorate access test x509:CN=billing write /billing/2026").contains("yes"));
-    stage.says("quorate role create operator members backup sessions");
-    stage.says("quorate role give operator x509:CN=ann");
+    assert!(setup.says("quorate access test x509:CN=billing write /billing/2026").contains("yes"));
+    setup.says("quorate role create operator members backup sessions");
+    setup.says("quorate role give operator x509:CN=ann");
     let ann = "--tls-cert c/client-ann.crt --tls-key c/client-ann.key";
-    let who = stage.shell(&format!("quorate whoami {ann}"));
+    let who = setup.shell(&format!("quorate whoami {ann}"));
     assert!(String::from_utf8_lossy(&who.stderr).contains("operator"), "{who:?}");
-    let token = stage.says("quorate token create ci --grant read:/config --expires 30d -o json");
+    let token = setup.says("quorate token create ci --grant read:/config --expires 30d -o json");
     let token: Value = serde_json::from_str(&token).expect("JSON");
     let secret = token["secret"].as_str().expect("it is shown");
-    assert!(!stage.says("quorate token ls").contains(secret));
+    assert!(!setup.says("quorate token ls").contains(secret));
 
-    stage.says("quorate create /config v1 && quorate create /orders && quorate create /billing");
-    let granted = stage.says("quorate access mode granted 2>&1");
+    setup.says("quorate create /config v1 && quorate create /orders && quorate create /billing");
+    let granted = setup.says("quorate access mode granted 2>&1");
     assert!(
         granted.contains("Warning: ") && granted.contains("access.trust_loopback = false"),
         "{granted}"
     );
-    assert!(stage.says("quorate cluster status").contains("access.trust_loopback = false"));
-    assert!(stage.says(&format!("QUORATE_TOKEN={secret} quorate get /config")).contains("v1"));
-    let refused = stage.refused(&format!("QUORATE_TOKEN={secret} quorate set /config v2"), 5);
+    assert!(setup.says("quorate cluster status").contains("access.trust_loopback = false"));
+    assert!(setup.says(&format!("QUORATE_TOKEN={secret} quorate get /config")).contains("v1"));
+    let refused = setup.refused(&format!("QUORATE_TOKEN={secret} quorate set /config v2"), 5);
     assert!(refused.contains("token:ci has no permission write for /config"), "{refused}");
     let billing = "--tls-cert c/client-billing.crt --tls-key c/client-billing.key";
-    stage.says(&format!("quorate set /billing 1 {billing}"));
-    let refused = stage.refused(&format!("quorate set /orders 1 {billing}"), 5);
+    setup.says(&format!("quorate set /billing 1 {billing}"));
+    let refused = setup.refused(&format!("quorate set /orders 1 {billing}"), 5);
     assert!(refused.contains("quorate access grant x509:CN=billing write /orders"), "{refused}");
-    let log = stage.says("quorate audit tail -n 100");
+    let log = setup.says("quorate audit tail -n 100");
     assert!(
         log.contains("denied") && log.contains("/orders") && log.contains("create token ci"),
         "{log}"
@@ -144,11 +144,11 @@ fn operators_services_and_devices_get_their_permissions() {
     assert!(!log.contains(secret));
 
     // A user name can't pass for another entry, nor for another identity.
-    stage.refused(
+    setup.refused(
         "quorate get /orders --auth \"digest:eve,ip=1$(printf '\\nforged') entry:secret\"",
         5,
     );
-    let log = stage.says("quorate audit tail");
+    let log = setup.says("quorate audit tail");
     assert!(
         log.contains(r#""digest:eve,ip=1\nforged entry"#) && !log.contains("\nforged"),
         "{log}"
@@ -171,18 +171,18 @@ fn operators_services_and_devices_get_their_permissions() {
             "without encryption",
         ),
     ] {
-        let text = stage.refused(line, code);
+        let text = setup.refused(line, code);
         assert!(text.contains(named) && !text.contains("qt_secret"), "{line}: {text}");
     }
-    stage.says("quorate token revoke ci");
-    let refused = stage.refused(&format!("QUORATE_TOKEN={secret} quorate get /config"), 5);
+    setup.says("quorate token revoke ci");
+    let refused = setup.refused(&format!("QUORATE_TOKEN={secret} quorate get /config"), 5);
     assert!(refused.contains("revoked"), "{refused}");
     // If all permissions are lost, the socket still gives access.
-    let socket = stage.nodes.dirs[0].path().join("admin.sock");
-    stage.says(&format!("quorate access mode open --endpoints unix:{}", socket.display()));
+    let socket = setup.nodes.dirs[0].path().join("admin.sock");
+    setup.says(&format!("quorate access mode open --endpoints unix:{}", socket.display()));
     // A revoked certificate.
-    stage.says("quorate cert revoke c/client-billing.crt --dir c");
-    stage.says("quorate cert revoke c/client-ann.crt --dir c");
-    let listed = stage.says("cat c/client-ca.crl");
+    setup.says("quorate cert revoke c/client-billing.crt --dir c");
+    setup.says("quorate cert revoke c/client-ann.crt --dir c");
+    let listed = setup.says("cat c/client-ca.crl");
     assert!(listed.contains("X509 CRL"), "{listed}");
 }

@@ -17,13 +17,13 @@ use serde_json::{Value, json};
 
 use crate::{
     dev::{BINARY, Dev, pid, quorate},
-    support::{PATIENCE, wait},
+    support::{TIMEOUT, wait},
 };
 
 /// A process that is killed when the test ends for any reason.
-struct Ends(Child);
+struct KilledOnDrop(Child);
 
-impl Drop for Ends {
+impl Drop for KilledOnDrop {
     fn drop(&mut self) {
         // It may have exited already.
         let _ = self.0.kill();
@@ -145,7 +145,7 @@ fn an_import_survives_its_leader_and_comes_back_the_same() {
 }
 
 #[test]
-fn verbs_end_with_the_documented_codes() {
+fn commands_exit_with_the_documented_codes() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     let code = |arguments: &[&str]| cluster.run(arguments).status.code();
@@ -162,8 +162,13 @@ fn verbs_end_with_the_documented_codes() {
     assert_eq!(code(&["get", "/mine"]), Some(5));
     assert_eq!(code(&["txn", "--if", "absent /a", "set /a z"]), Some(4));
     assert_eq!(code(&["check"]), Some(0));
-    let nobody = quorate("127.0.0.1:1", &["get", "/a", "--timeout", "500ms"]);
-    assert_eq!(nobody.status.code(), Some(3), "{}", String::from_utf8_lossy(&nobody.stderr));
+    let unreachable = quorate("127.0.0.1:1", &["get", "/a", "--timeout", "500ms"]);
+    assert_eq!(
+        unreachable.status.code(),
+        Some(3),
+        "{}",
+        String::from_utf8_lossy(&unreachable.stderr)
+    );
 
     let got = cluster.json(&["get", "/a"]);
     assert_eq!((&got["data"], &got["encoding"]), (&"x".into(), &"utf8".into()));
@@ -183,7 +188,7 @@ fn verbs_end_with_the_documented_codes() {
 }
 
 #[test]
-fn an_interrupt_leaves_no_process_and_the_data_go_on() {
+fn an_interrupt_leaves_no_process_and_keeps_the_data() {
     let dir = tempfile::tempdir().expect("a folder");
     let data = dir.path().join("data");
     let mut first = Dev::start(&data, &[], false);
@@ -248,7 +253,7 @@ fn a_backup_becomes_a_new_cluster() {
     assert_eq!(
         quorate("", &["recover", "--data", data]).status.code(),
         Some(2),
-        "it wants to be told twice"
+        "it needs the flag as a confirmation"
     );
     let locked = quorate("", &["recover", "--force-new-cluster", "--data", data]);
     assert_eq!(
@@ -413,7 +418,7 @@ fn free_port() -> String {
     format!("127.0.0.1:{}", quorate_seam::free_ports(1).expect("a port")[0])
 }
 
-fn serve(data: &str, ports: &[String]) -> Ends {
+fn serve(data: &str, ports: &[String]) -> KilledOnDrop {
     let mut command = Command::new(BINARY);
     command.args([
         "serve",
@@ -428,11 +433,11 @@ fn serve(data: &str, ports: &[String]) -> Ends {
         "--zookeeper-listen",
         "",
     ]);
-    Ends(command.stderr(Stdio::null()).spawn().expect("a node starts"))
+    KilledOnDrop(command.stderr(Stdio::null()).spawn().expect("a node starts"))
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_failure() {
+fn a_pipe_that_its_reader_closes_is_no_failure() {
     let mut child = Command::new(BINARY)
         .args(["completion", "bash"])
         .stdout(Stdio::piped())
@@ -458,8 +463,8 @@ fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
         .env("NOTIFY_SOCKET", &path)
         .env("WATCHDOG_USEC", "300000");
 
-    let mut node = Ends(command.stderr(Stdio::null()).spawn().expect("a node starts"));
-    socket.set_read_timeout(Some(PATIENCE)).expect("a time");
+    let mut node = KilledOnDrop(command.stderr(Stdio::null()).spawn().expect("a node starts"));
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a time");
     let wait_for = |wanted: &str| {
         let mut buffer = [0; 1_000];
         loop {
@@ -484,7 +489,7 @@ fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
 }
 
 #[test]
-fn a_wrong_configuration_is_one_sentence() {
+fn a_wrong_configuration_gets_a_short_error() {
     let dir = tempfile::tempdir().expect("a folder");
     let file = dir.path().join("q.toml");
     fs::write(&file, "[raft]\nhartbeat_ms = 3\n").expect("a file");
@@ -542,7 +547,9 @@ fn a_leader_that_hangs_is_succeeded_and_comes_back_as_a_follower() {
     let others: Vec<&str> = others.iter().map(|(_, endpoint)| **endpoint).collect();
 
     kill_process(pid(dev.pids[hung - 1]), Signal::STOP).expect("it runs");
-    wait("the others go on", || quorate(&others.join(","), &["set", "/a", "new"]).status.success());
+    wait("the others continue", || {
+        quorate(&others.join(","), &["set", "/a", "new"]).status.success()
+    });
     kill_process(pid(dev.pids[hung - 1]), Signal::CONT).expect("it runs");
     wait("it serves again", || {
         let read = quorate(hung_endpoint[0].1, &["get", "/a"]);
@@ -557,13 +564,13 @@ fn a_leader_that_hangs_is_succeeded_and_comes_back_as_a_follower() {
 
 /// In JSON logs, the events of a session have its id and node as fields, and contain no secrets.
 #[test]
-fn logs_tell_sessions_with_their_fields_and_no_secrets() {
+fn logs_show_sessions_with_their_fields_and_no_secrets() {
     let dir = tempfile::tempdir().expect("a folder");
     let mut command = Command::new(BINARY);
     command.args(["dev", "--nodes", "1", "--random-ports", "-o", "json", "--data"]).arg(dir.path());
     command.env("QUORATE_RECIPES__STANDARD", "false");
     command.env("QUORATE_LOG__FORMAT", "json").stdout(Stdio::piped()).stdin(Stdio::null());
-    let mut child = Ends(command.spawn().expect("dev starts"));
+    let mut child = KilledOnDrop(command.spawn().expect("dev starts"));
     let mut line = String::new();
     BufReader::new(child.0.stdout.take().expect("piped")).read_line(&mut line).expect("a line");
 
@@ -603,8 +610,8 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
 
     let find = |message: &str| events().into_iter().find(|event| event["message"] == message);
     wait("the session's end", || find("session closed").is_some());
-    let opened = find("session opened").expect("told");
-    let closed = find("session closed").expect("told");
+    let opened = find("session opened").expect("logged");
+    let closed = find("session closed").expect("logged");
     for event in [&opened, &closed] {
         assert!(event["node"] == "1" && number(&event["zxid"]) > 0, "{event}");
         assert_eq!(event["session"], opened["session"]);
@@ -613,7 +620,7 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
     assert!(opened["peer"].as_str().is_some_and(|peer| peer.starts_with("127.0.0.1:")), "{opened}");
     assert!(number(&closed["zxid"]) > number(&opened["zxid"]));
 
-    let leader = find("leader known").expect("told");
+    let leader = find("leader known").expect("logged");
     assert!(leader["leader"] == "1" && leader["term"].is_u64(), "{leader}");
 
     // The first event is that of a node without a cluster.
@@ -621,7 +628,7 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
         events().iter().any(|event| event["message"] == "membership" && event["voters"] == "1")
     );
 
-    let refused = find("connection refused").expect("told");
+    let refused = find("connection refused").expect("logged");
     assert!(refused["code"] == "AuthFailed" && refused["level"] == "WARN", "{refused}");
     let text = fs::read_to_string(&log).expect("a log");
     assert!(!text.contains("very-secret") && !text.contains("hidden-value"), "secrets in the log");
@@ -632,11 +639,11 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
 }
 
 #[test]
-fn a_migration_or_benchmark_that_makes_no_sense_is_told_so() {
+fn an_invalid_migration_or_benchmark_is_refused() {
     // An unused port: errors in the arguments must be reported before anything is connected.
-    let nobody = free_port();
+    let unreachable = free_port();
     let refused = |arguments: &[&str], code: i32, texts: &[&str]| {
-        let output = quorate(&nobody, &[arguments, &["--timeout", "1s"]].concat());
+        let output = quorate(&unreachable, &[arguments, &["--timeout", "1s"]].concat());
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(code), "{arguments:?}: {text}");
         for expected in texts {
@@ -670,11 +677,11 @@ fn a_migration_or_benchmark_that_makes_no_sense_is_told_so() {
     }
 
     // Neither of the two sides can be reached.
-    refused(&[&migrate[..], &[&nobody, "--plan"]].concat(), 3, &[&nobody]);
+    refused(&[&migrate[..], &[&unreachable, "--plan"]].concat(), 3, &[&unreachable]);
     let bench = ["bench", "get", "--protocol", "zookeeper"];
     refused(&bench, 2, &["--target HOST:PORT"]);
     refused(&[&bench[..], &["--target", "h:x"]].concat(), 2, &["h:x"]);
-    refused(&[&bench[..], &["--target", &nobody]].concat(), 3, &[&nobody]);
+    refused(&[&bench[..], &["--target", &unreachable]].concat(), 3, &[&unreachable]);
     refused(
         &[&bench[..], &["--target", "h:1", "--auth", "secret"]].concat(),
         2,

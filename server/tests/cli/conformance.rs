@@ -25,7 +25,7 @@ use quorate_binding::{
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// A cluster in separate processes, which exit when their standard input is closed.
 struct Cluster {
@@ -102,12 +102,12 @@ fn put<T>(map: &Mutex<HashMap<String, Arc<T>>>, name: &Value, value: T) {
 /// Waits for a call, until the deadline or until `cancelled` is set.
 fn wait<T: Send + 'static>(call: Call<T>, cancelled: &AtomicBool) -> Result<T> {
     let started = Instant::now();
-    call.wait(|| match cancelled.load(Ordering::Acquire) || started.elapsed() > PATIENCE {
+    call.wait(|| match cancelled.load(Ordering::Acquire) || started.elapsed() > TIMEOUT {
         true => Err(()),
         false => Ok(()),
     })
     .unwrap_or_else(|()| {
-        assert!(started.elapsed() <= PATIENCE, "not done in time");
+        assert!(started.elapsed() <= TIMEOUT, "not done in time");
         Err(Failure { code: "Cancelled".into(), ..Failure::argument("", "") })
     })
 }
@@ -206,7 +206,7 @@ fn run(
         let options = ConnectOptions {
             timeout_ms: step["timeout_ms"].as_u64(),
             sessionless: step["sessionless"] == true,
-            connect_timeout_ms: Some(PATIENCE.as_millis() as u64),
+            connect_timeout_ms: Some(TIMEOUT.as_millis() as u64),
             ..ConnectOptions::default()
         };
         let address = cluster.endpoints[step["node"].as_u64().unwrap_or(1) as usize - 1].clone();
@@ -289,7 +289,7 @@ fn run_watch(
         }
         "next" => {
             let changes = wait(get(&objects.watches, &step["watch"]).next_batch(1), cancelled)?;
-            let change = changes.first().expect("the watch goes on");
+            let change = changes.first().expect("the watch continues");
             let data = text_of(change.data.as_deref());
             json!({"kind": change.kind, "path": change.path, "zxid": change.zxid.to_string(), "data": data})
         }

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     serve::{Serve, Three},
-    support::PATIENCE,
+    support::TIMEOUT,
 };
 
 /// Size of each file system, in MB: enough for some segments of the log with 64 MiB each, and for
@@ -48,10 +48,10 @@ fn megabyte(seed: usize) -> Bytes {
 
 /// Creates znodes until the cluster refuses because of low disk space. Returns their number.
 async fn fill(client: &Client, nodes: &mut [Serve]) -> usize {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     for number in 0.. {
         assert!(Instant::now() < deadline, "{number} megabytes fit in the time");
-        match timeout(PATIENCE, client.create(format!("/{number}"), megabyte(number)))
+        match timeout(TIMEOUT, client.create(format!("/{number}"), megabyte(number)))
             .await
             .expect("is answered")
         {
@@ -73,7 +73,7 @@ async fn fill(client: &Client, nodes: &mut [Serve]) -> usize {
 
 #[tokio::test]
 #[ignore = "needs the permission to mount: `cargo xtask verify disks`"]
-async fn full_disks_stop_no_node_and_deleting_makes_room() {
+async fn full_disks_stop_no_node_and_deleting_frees_space() {
     let unshare = way_to_mount().expect("this machine lets tests mount a file system");
     let own = |data: &Path| {
         let mount = format!("mount -t tmpfs -o size={MEGABYTES}m none {}", data.display());
@@ -94,11 +94,11 @@ async fn full_disks_stop_no_node_and_deleting_makes_room() {
         assert!(written > 40, "only {written} megabytes in round {round}");
         for number in 0..written {
             let deleted =
-                timeout(PATIENCE, client.delete(format!("/{number}"))).await.expect("is answered");
+                timeout(TIMEOUT, client.delete(format!("/{number}"))).await.expect("is answered");
             deleted.expect("a delete is accepted on a full disk");
         }
 
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while let Err(error) = client.create("/again", "").await {
             assert!(
                 error.code() == Code::DiskLow && Instant::now() < deadline,

@@ -16,7 +16,7 @@ use crate::{
     support::wait,
 };
 
-struct Stage {
+struct Setup {
     cluster: Dev,
     dir: tempfile::TempDir,
 }
@@ -35,13 +35,13 @@ fn document(plan: &str, banner: &str) -> String {
     format!("{document:#}\n")
 }
 
-impl Stage {
+impl Setup {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
-        let stage =
+        let setup =
             Self { cluster: Dev::start(&dir.path().join("data"), &["--nodes", "1"], false), dir };
-        stage.write("app.json", document("pro", "hello"));
-        stage
+        setup.write("app.json", document("pro", "hello"));
+        setup
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) {
@@ -105,49 +105,49 @@ impl Stage {
 
 #[test]
 fn a_flag_is_checked_published_evaluated_and_rolled_back() {
-    let stage = Stage::new();
-    assert!(stage.run("quorate flags check app.json").contains("valid"));
-    assert_eq!(stage.run("quorate flags ls"), "");
-    let error = stage.error("quorate flags get app", 6);
+    let setup = Setup::new();
+    assert!(setup.run("quorate flags check app.json").contains("valid"));
+    assert_eq!(setup.run("quorate flags ls"), "");
+    let error = setup.error("quorate flags get app", 6);
     assert!(error.contains("no flag set app") && error.contains("quorate flags set"), "{error}");
 
-    let output = stage.shell("quorate flags set app app.json --message \"checkout for 10%\"");
+    let output = setup.shell("quorate flags set app app.json --message \"checkout for 10%\"");
     let remarks = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && remarks.contains("banner, checkout"), "{remarks}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "app has version 1 now\n");
-    assert_eq!(stage.run("quorate flags get app"), document("pro", "hello"));
+    assert_eq!(setup.run("quorate flags get app"), document("pro", "hello"));
     assert_eq!(
-        stage.run("quorate get /flags/app"),
+        setup.run("quorate get /flags/app"),
         document("pro", "hello"),
         "devices read the same"
     );
-    assert!(stage.run("quorate flags set app app.json").contains("already"));
+    assert!(setup.run("quorate flags set app app.json").contains("already"));
     for (number, banner) in [(2, "two"), (3, "three")] {
-        stage.write("next.json", document("pro", banner));
-        let remarks = stage
+        setup.write("next.json", document("pro", banner));
+        let remarks = setup
             .remarks(&format!("quorate flags set app - --message 'banner {number}' < next.json"));
         assert!(remarks.contains("banner") && !remarks.contains("checkout"), "{remarks}");
     }
-    stage.write("next.json", document("free", "three"));
-    stage.run("quorate flags set app next.json");
+    setup.write("next.json", document("free", "three"));
+    setup.run("quorate flags set app next.json");
 
-    let difference = stage.run("quorate flags diff app 3 4");
+    let difference = setup.run("quorate flags diff app 3 4");
     assert!(
         difference.starts_with("checkout: changed\n") && !difference.contains("banner"),
         "{difference}"
     );
     assert!(difference.contains("\"pro\"\n") && difference.contains("\"free\"\n"), "{difference}");
-    assert_eq!(stage.run("quorate flags diff app 3"), difference, "the current version is 4");
-    assert_eq!(stage.run("quorate flags diff app 4"), "");
-    let with_file = stage.json("quorate flags diff app app.json");
+    assert_eq!(setup.run("quorate flags diff app 3"), difference, "the current version is 4");
+    assert_eq!(setup.run("quorate flags diff app 4"), "");
+    let with_file = setup.json("quorate flags diff app app.json");
     assert_eq!(with_file[0]["name"], "banner", "{with_file}");
     assert_eq!(with_file[0]["new"]["variants"]["text"], "hello");
 
-    let remarks = stage.remarks("quorate flags rollback app 3");
+    let remarks = setup.remarks("quorate flags rollback app 3");
     assert!(remarks.contains("checkout"), "{remarks}");
-    assert_eq!(stage.run("quorate flags get app"), document("pro", "three"));
-    assert_eq!(stage.run("quorate flags get app 4"), document("free", "three"));
-    let log = stage.json("quorate flags log app");
+    assert_eq!(setup.run("quorate flags get app"), document("pro", "three"));
+    assert_eq!(setup.run("quorate flags get app 4"), document("free", "three"));
+    let log = setup.json("quorate flags log app");
     let column = |name: &str| {
         log.as_array().expect("a list").iter().map(|row| row[name].clone()).collect::<Vec<_>>()
     };
@@ -159,22 +159,22 @@ fn a_flag_is_checked_published_evaluated_and_rolled_back() {
     assert_eq!(log[0]["rollback_to"], 3);
     assert!(log[0]["who"].as_str().is_some_and(|who| who.starts_with("ann@")), "{log}");
     assert!(column("time_ms").iter().all(|time| time.as_u64() > Some(0)), "{log}");
-    assert!(stage.run("quorate flags log app").contains("checkout for 10%"));
-    assert_eq!(stage.stored("documents").len(), 4, "a rollback stores no second copy");
+    assert!(setup.run("quorate flags log app").contains("checkout for 10%"));
+    assert_eq!(setup.stored("documents").len(), 4, "a rollback stores no second copy");
 
     let line = r#"quorate flags eval app checkout --context '{"targetingKey":"ann","plan":"pro"}'"#;
-    let text = stage.run(line);
+    let text = setup.run(line);
     for expected in ["\"v2\"", "new", "TARGETING_MATCH", "/flags/checkout/targeting/if/0"] {
         assert!(text.contains(expected), "{text}");
     }
-    assert_eq!(stage.json(line)["rule"], json!({"==": [{"var": "plan"}, "pro"]}));
-    assert_eq!(stage.json("quorate flags eval app checkout")["value"], "v1");
-    assert_eq!(stage.json("quorate flags ls")[0]["set"], "app");
-    let error = stage.error("quorate flags get web", 6);
+    assert_eq!(setup.json(line)["rule"], json!({"==": [{"var": "plan"}, "pro"]}));
+    assert_eq!(setup.json("quorate flags eval app checkout")["value"], "v1");
+    assert_eq!(setup.json("quorate flags ls")[0]["set"], "app");
+    let error = setup.error("quorate flags get web", 6);
     assert!(error.contains("there are app"), "{error}");
-    let error = stage.error("quorate flags rollback web 1", 6);
+    let error = setup.error("quorate flags rollback web 1", 6);
     assert!(error.contains("there are app"), "{error}");
-    let error = stage.error("quorate flags get app 9", 6);
+    let error = setup.error("quorate flags get app 9", 6);
     assert!(error.contains("no version 9; there are 1 to 5"), "{error}");
 }
 
@@ -240,54 +240,54 @@ fn files_are_evaluated_and_checked_without_a_server() {
 
 #[test]
 fn documents_are_stored_as_utf_8_up_to_1_mib() {
-    let stage = Stage::new();
+    let setup = Setup::new();
     let plain = document("pro", "grüße");
-    stage.write("plain.json", &plain);
-    stage.write("marked.json", format!("\u{feff}{plain}"));
+    setup.write("plain.json", &plain);
+    setup.write("marked.json", format!("\u{feff}{plain}"));
     let wide: Vec<u8> =
         [0xFF, 0xFE].into_iter().chain(plain.encode_utf16().flat_map(u16::to_le_bytes)).collect();
-    stage.write("wide.json", wide);
+    setup.write("wide.json", wide);
     for name in ["marked", "wide"] {
-        stage.run(&format!("quorate flags set {name} {name}.json"));
-        assert_eq!(stage.run(&format!("quorate flags get {name}")), plain);
+        setup.run(&format!("quorate flags set {name} {name}.json"));
+        assert_eq!(setup.run(&format!("quorate flags get {name}")), plain);
     }
 
     let filled = |bytes: usize| plain.clone() + &" ".repeat(bytes - plain.len());
-    stage.write("full.json", filled(1024 * 1024));
-    stage.run("quorate flags set app full.json");
-    stage.run("quorate flags set app app.json");
-    stage.run("quorate flags rollback app 1");
-    assert_eq!(stage.run("quorate flags get app").len(), 1024 * 1024);
+    setup.write("full.json", filled(1024 * 1024));
+    setup.run("quorate flags set app full.json");
+    setup.run("quorate flags set app app.json");
+    setup.run("quorate flags rollback app 1");
+    assert_eq!(setup.run("quorate flags get app").len(), 1024 * 1024);
 
-    stage.write("over.json", filled(1024 * 1024 + 1));
-    let error = stage.error("quorate flags set app over.json", 2);
+    setup.write("over.json", filled(1024 * 1024 + 1));
+    let error = setup.error("quorate flags set app over.json", 2);
     assert!(error.contains("1048577 bytes") && error.contains("at most 1048576"), "{error}");
-    stage.write("wrong.json", plain.replace("ENABLED", "ON"));
-    let error = stage.error("quorate flags set app wrong.json", 2);
+    setup.write("wrong.json", plain.replace("ENABLED", "ON"));
+    let error = setup.error("quorate flags set app wrong.json", 2);
     assert!(error.contains("/flags/checkout/state"), "{error}");
     assert_eq!(
-        stage.json("quorate flags log app").as_array().map(Vec::len),
+        setup.json("quorate flags log app").as_array().map(Vec::len),
         Some(3),
         "nothing invalid is recorded"
     );
 
-    let error = stage.error("quorate flags set .app app.json", 2);
+    let error = setup.error("quorate flags set .app app.json", 2);
     assert!(error.contains("not beginning with a dot"), "{error}");
 }
 
 #[test]
-fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
-    let stage = Stage::new();
-    stage.run("quorate flags set app app.json");
+fn one_concurrent_publisher_wins_and_the_others_get_a_conflict() {
+    let setup = Setup::new();
+    setup.run("quorate flags set app app.json");
     let names: Vec<String> = (0..8).map(|number| format!("banner {number}")).collect();
     for (number, banner) in names.iter().enumerate() {
-        stage.write(&format!("{number}.json"), document("pro", banner));
+        setup.write(&format!("{number}.json"), document("pro", banner));
     }
     let outputs: Vec<Output> = std::thread::scope(|scope| {
         let publish = |number| {
-            let stage = &stage;
+            let setup = &setup;
             scope.spawn(move || {
-                stage.shell(&format!(
+                setup.shell(&format!(
                     "quorate flags set app {number}.json --version 1 -m 'banner {number}'"
                 ))
             })
@@ -311,14 +311,14 @@ fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
             assert!(text.contains(expected), "{expected:?} is missing: {text}");
         }
     }
-    assert_eq!(stage.run("quorate flags get app"), document("pro", &names[winner]));
+    assert_eq!(setup.run("quorate flags get app"), document("pro", &names[winner]));
 
     // Without --version, each command either publishes its own version or is refused.
     let published = std::thread::scope(|scope| {
         let publish = |number| {
-            let stage = &stage;
+            let setup = &setup;
             scope.spawn(move || {
-                stage.shell(&format!("quorate flags set app {number}.json")).status.code()
+                setup.shell(&format!("quorate flags set app {number}.json")).status.code()
             })
         };
         let all: Vec<_> =
@@ -328,60 +328,60 @@ fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
         assert!(codes.iter().all(|code| [Some(0), Some(4)].contains(code)), "{codes:?}");
         codes.iter().filter(|code| **code == Some(0)).count()
     });
-    let log = stage.json("quorate flags log app");
+    let log = setup.json("quorate flags log app");
     assert_eq!(log.as_array().map(Vec::len), Some(2 + published));
 
     for version in 1..=2 + published {
-        stage.run(&format!("quorate flags get app {version}"));
+        setup.run(&format!("quorate flags get app {version}"));
     }
 }
 
 #[test]
 fn a_change_by_other_means_is_noticed_and_recorded() {
-    let stage = Stage::new();
-    stage.run("quorate flags set app app.json --message first");
-    stage.write("other.json", document("free", "other"));
-    stage.run("quorate set /flags/app --file other.json");
+    let setup = Setup::new();
+    setup.run("quorate flags set app app.json --message first");
+    setup.write("other.json", document("free", "other"));
+    setup.run("quorate set /flags/app --file other.json");
     for line in ["quorate flags log app", "quorate flags get app"] {
-        let remarks = stage.remarks(line);
+        let remarks = setup.remarks(line);
         assert!(
             remarks.contains("changed without `quorate flags`") && remarks.lines().count() == 1,
             "{line}: {remarks}"
         );
     }
-    let error = stage.error("quorate flags set app app.json --version 1", 4);
+    let error = setup.error("quorate flags set app app.json --version 1", 4);
     assert!(error.contains("changed without `quorate flags`"), "{error}");
-    stage.write("next.json", document("free", "next"));
-    stage.run("quorate flags set app next.json --message second");
-    let log = stage.json("quorate flags log app");
+    setup.write("next.json", document("free", "next"));
+    setup.run("quorate flags set app next.json --message second");
+    let log = setup.json("quorate flags log app");
     assert_eq!(log[1]["message"], "changed without `quorate flags`", "{log}");
     assert_eq!(
         (&log[0]["message"], &log[1]["who"], &log[2]["message"]),
         (&json!("second"), &Value::Null, &json!("first"))
     );
-    assert_eq!(stage.run("quorate flags get app 2"), document("free", "other"));
-    assert_eq!(stage.remarks("quorate flags log app"), "");
+    assert_eq!(setup.run("quorate flags get app 2"), document("free", "other"));
+    assert_eq!(setup.remarks("quorate flags log app"), "");
 
     // A flag set that was deleted can be restored.
-    stage.run("quorate rm /flags/app");
-    assert!(stage.remarks("quorate flags log app").contains("removed"));
-    stage.run("quorate flags rollback app 3");
-    assert_eq!(stage.run("quorate flags get app"), document("free", "next"));
+    setup.run("quorate rm /flags/app");
+    assert!(setup.remarks("quorate flags log app").contains("removed"));
+    setup.run("quorate flags rollback app 3");
+    assert_eq!(setup.run("quorate flags get app"), document("free", "next"));
     // A flag set without a history.
-    stage.run("quorate create /flags/web --file other.json");
-    stage.run("quorate flags set web next.json");
-    assert_eq!(stage.run("quorate flags get web 1"), document("free", "other"));
+    setup.run("quorate create /flags/web --file other.json");
+    setup.run("quorate flags set web next.json");
+    assert_eq!(setup.run("quorate flags get web 1"), document("free", "other"));
 }
 
 #[test]
 fn old_versions_and_their_documents_are_removed() {
-    let stage = Stage::new();
+    let setup = Setup::new();
     for number in 0..6 {
-        stage.write("next.json", document("pro", &format!("banner {}", number % 4)));
-        stage.run("quorate flags set app next.json --keep 3");
+        setup.write("next.json", document("pro", &format!("banner {}", number % 4)));
+        setup.run("quorate flags set app next.json --keep 3");
     }
 
-    let versions: Vec<Value> = stage
+    let versions: Vec<Value> = setup
         .json("quorate flags log app")
         .as_array()
         .expect("a list")
@@ -389,22 +389,22 @@ fn old_versions_and_their_documents_are_removed() {
         .map(|row| row["version"].clone())
         .collect();
     assert_eq!(versions, [6, 5, 4]);
-    assert_eq!(stage.stored("documents").len(), 3);
+    assert_eq!(setup.stored("documents").len(), 3);
     for version in 4..=6 {
         assert_eq!(
-            stage.run(&format!("quorate flags get app {version}")),
+            setup.run(&format!("quorate flags get app {version}")),
             document("pro", &format!("banner {}", (version - 1) % 4))
         );
     }
 
-    let error = stage.error("quorate flags rollback app 2", 6);
+    let error = setup.error("quorate flags rollback app 2", 6);
     assert!(error.contains("there are 4 to 6"), "{error}");
 }
 
 #[test]
 fn a_document_must_match_the_schema_of_its_set() {
-    let stage = Stage::new();
-    stage.run("quorate flags set app app.json");
+    let setup = Setup::new();
+    setup.run("quorate flags set app app.json");
     let text = |limit: u32| json!({"maxLength": limit, "type": "string"});
     let schema = |limit| {
         let banner = json!({"properties": {"variants": {"additionalProperties": text(limit)}}});
@@ -412,29 +412,29 @@ fn a_document_must_match_the_schema_of_its_set() {
             .to_string()
     };
 
-    let error = stage.error("quorate flags schema app", 6);
+    let error = setup.error("quorate flags schema app", 6);
     assert!(error.contains("quorate flags schema app FILE"), "{error}");
-    stage.write("schema.json", schema(5));
-    assert_eq!(stage.remarks("quorate flags schema app schema.json"), "");
-    assert_eq!(stage.run("quorate flags schema app"), schema(5));
+    setup.write("schema.json", schema(5));
+    assert_eq!(setup.remarks("quorate flags schema app schema.json"), "");
+    assert_eq!(setup.run("quorate flags schema app"), schema(5));
 
-    stage.write("long.json", document("pro", "good morning"));
-    let error = stage.error("quorate flags set app long.json", 2);
+    setup.write("long.json", document("pro", "good morning"));
+    let error = setup.error("quorate flags set app long.json", 2);
     assert!(
         error.contains("/flags/banner/variants/text") && error.contains("5 characters"),
         "{error}"
     );
 
-    stage.run("quorate flags schema app --remove");
-    stage.run("quorate flags set app long.json");
-    stage.run("quorate flags rollback app 1");
-    let remarks = stage.remarks("quorate flags schema app schema.json");
+    setup.run("quorate flags schema app --remove");
+    setup.run("quorate flags set app long.json");
+    setup.run("quorate flags rollback app 1");
+    let remarks = setup.remarks("quorate flags schema app schema.json");
     assert_eq!(remarks, "");
 
-    let error = stage.error("quorate flags rollback app 2", 2);
+    let error = setup.error("quorate flags rollback app 2", 2);
     assert!(error.contains("/flags/banner/variants/text"), "{error}");
-    stage.write("far.json", r#"{"$ref": "https://schemas.invalid/flags.json"}"#);
-    let error = stage.error("quorate flags schema app far.json", 2);
+    setup.write("far.json", r#"{"$ref": "https://schemas.invalid/flags.json"}"#);
+    let error = setup.error("quorate flags schema app far.json", 2);
     assert!(
         error.contains("https://schemas.invalid/flags.json") && error.contains("$defs"),
         "{error}"
@@ -443,10 +443,10 @@ fn a_document_must_match_the_schema_of_its_set() {
 
 #[test]
 fn control_characters_of_others_reach_no_terminal() {
-    let stage = Stage::new();
-    stage.run("quorate flags set app app.json --message \"$(printf 'red \\033[31m\\nand \\302\\233 more')\"");
+    let setup = Setup::new();
+    setup.run("quorate flags set app app.json --message \"$(printf 'red \\033[31m\\nand \\302\\233 more')\"");
     for line in ["quorate flags log app", "quorate flags log app -o json"] {
-        let text = stage.run(line);
+        let text = setup.run(line);
         assert!(
             text.contains("red")
                 && !text.trim_end().contains(|c: char| c.is_control() && c != '\n'),
@@ -454,21 +454,21 @@ fn control_characters_of_others_reach_no_terminal() {
         );
     }
     assert_eq!(
-        stage.json("quorate flags log app")[0]["message"],
+        setup.json("quorate flags log app")[0]["message"],
         "red \u{1b}[31m\nand \u{9b} more"
     );
 }
 
 #[test]
 fn publishers_and_devices_need_only_their_grants() {
-    let stage = Stage::new();
+    let setup = Setup::new();
     let token = |line: &str| {
-        let token = stage.json(line);
+        let token = setup.json(line);
         format!("QUORATE_TOKEN={} quorate", token["secret"].as_str().expect("a secret"))
     };
-    stage.run("quorate flags set web app.json");
+    setup.run("quorate flags set web app.json");
     wait("the cluster to have grants", || {
-        stage.shell("quorate access grant world:anyone read /none").status.success()
+        setup.shell("quorate access grant world:anyone read /none").status.success()
     });
     let phone = token("quorate token create phone --grant read:/flags/app --expires 90d");
     let writer = token(
@@ -476,19 +476,19 @@ fn publishers_and_devices_need_only_their_grants() {
     );
     let both = "--grant read:/flags/app --grant write:/flags/app --grant read:/flags/.history/app --grant write:/flags/.history/app";
     let publisher = token(&format!("quorate token create publisher {both}"));
-    stage.run("quorate access mode granted");
+    setup.run("quorate access mode granted");
 
-    stage.run(&format!("{publisher} flags set app app.json --message 'by a token'"));
-    stage.write("next.json", document("free", "next"));
-    stage.run(&format!("{publisher} flags set app next.json --keep 1"));
+    setup.run(&format!("{publisher} flags set app app.json --message 'by a token'"));
+    setup.write("next.json", document("free", "next"));
+    setup.run(&format!("{publisher} flags set app next.json --keep 1"));
     let log: Value =
-        serde_json::from_str(&stage.run(&format!("{publisher} flags log app -o json")))
+        serde_json::from_str(&setup.run(&format!("{publisher} flags log app -o json")))
             .expect("JSON");
     assert_eq!((&log[0]["who"], &log[0]["version"]), (&json!("token:publisher"), &json!(2)));
-    stage.error(&format!("{publisher} flags set web next.json"), 5);
+    setup.error(&format!("{publisher} flags set web next.json"), 5);
 
-    assert_eq!(stage.run(&format!("{phone} flags get app")), document("free", "next"));
-    assert!(stage.run(&format!("{phone} flags eval app checkout")).contains("\"v1\""));
+    assert_eq!(setup.run(&format!("{phone} flags get app")), document("free", "next"));
+    assert!(setup.run(&format!("{phone} flags eval app checkout")).contains("\"v1\""));
     for (line, missing) in [
         (
             format!("{phone} flags log app"),
@@ -503,26 +503,26 @@ fn publishers_and_devices_need_only_their_grants() {
         (format!("{phone} flags get web"), "/flags/web"),
         ("quorate flags set app app.json".into(), "Connect with a token or a certificate"),
     ] {
-        let error = stage.error(&line, 5);
+        let error = setup.error(&line, 5);
         assert!(error.contains(missing), "{line}: {error}");
     }
 }
 
 #[test]
 fn names_of_flags_cannot_begin_a_line() {
-    let stage = Stage::new();
+    let setup = Setup::new();
     let forged = "a\nforged: line";
     let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
-    stage.write("names.json", json!({"flags": {forged: flag}}).to_string());
-    stage.write("wrong.json", json!({"flags": {forged: 1}}).to_string());
-    stage.run("quorate flags set app app.json");
+    setup.write("names.json", json!({"flags": {forged: flag}}).to_string());
+    setup.write("wrong.json", json!({"flags": {forged: 1}}).to_string());
+    setup.run("quorate flags set app app.json");
 
     for text in [
-        stage.remarks("quorate flags set app names.json"),
-        stage.run("quorate flags diff app 1 2"),
-        stage.error("quorate flags eval app unknown", 6),
-        stage.remarks("quorate flags rollback app 1"),
-        stage.error("quorate flags check wrong.json", 2),
+        setup.remarks("quorate flags set app names.json"),
+        setup.run("quorate flags diff app 1 2"),
+        setup.error("quorate flags eval app unknown", 6),
+        setup.remarks("quorate flags rollback app 1"),
+        setup.error("quorate flags check wrong.json", 2),
     ] {
         assert!(text.contains("a\\nforged: line") && !text.contains("\nforged"), "{text}");
     }
@@ -530,20 +530,20 @@ fn names_of_flags_cannot_begin_a_line() {
 
 #[test]
 fn endless_files_and_rules_are_refused() {
-    let stage = Stage::new();
+    let setup = Setup::new();
     for line in [
         "quorate flags check /dev/zero",
         "yes | quorate flags check -",
         "quorate flags eval --file /dev/zero f",
     ] {
-        let text = stage.error(line, 2);
+        let text = setup.error(line, 2);
         assert!(text.contains("expected at most 1048576"), "{text}");
     }
 
     let endless = (0..6).fold(json!(true), |body, _| json!({"all": [vec![1; 100], body]}));
     let flag =
         json!({"state": "ENABLED", "variants": {"true": 1, "false": 0}, "targeting": endless});
-    stage.write("slow.json", json!({"flags": {"f": flag}}).to_string());
-    let text = stage.error("quorate flags eval --file slow.json f", 1);
+    setup.write("slow.json", json!({"flags": {"f": flag}}).to_string());
+    let text = setup.error("quorate flags eval --file slow.json f", 1);
     assert!(text.contains("too many steps"), "{text}");
 }

@@ -27,7 +27,7 @@ use quorate_zookeeper_tests::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::support::{PATIENCE, wait};
+use crate::support::{TIMEOUT, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -132,7 +132,7 @@ struct Writer {
 impl Writer {
     fn connect(source: &Genuine) -> Self {
         let stream = TcpStream::connect(source.address()).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         let mut writer = Self { stream, xid: 0 };
         let request = ConnectRequest {
             timeout_ms: 600_000,
@@ -271,7 +271,7 @@ fn genuine() -> Genuine {
 
 #[test]
 #[ignore = "needs a real ZooKeeper: `cargo xtask verify zookeeper`"]
-fn an_ensemble_moves_in_while_it_is_written_to() {
+fn an_ensemble_is_migrated_while_it_is_written_to() {
     let source = genuine();
     let data = tempfile::tempdir().expect("a folder");
     let dev = Dev::start(&data.path().join("q"));
@@ -380,7 +380,7 @@ fn differences_and_changes_prevent_the_cutover(dev: &Dev, from: &str, writer: &m
     what.sort_unstable();
     assert_eq!(what, ["data", "extra"]);
 
-    let mut hasty = dev.command(&[
+    let mut cutover = dev.command(&[
         "migrate",
         "zookeeper",
         from,
@@ -390,24 +390,24 @@ fn differences_and_changes_prevent_the_cutover(dev: &Dev, from: &str, writer: &m
         "--container",
         "/box",
     ]);
-    let mut hasty = hasty
+    let mut cutover = cutover
         .args(["--settle", "60s"])
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .expect("it runs");
-    let mut remarks = BufReader::new(hasty.stderr.take().expect("piped")).lines();
+    let mut remarks = BufReader::new(cutover.stderr.take().expect("piped")).lines();
     let looking = remarks
         .by_ref()
         .map_while(Result::ok)
         .find(|line| line.contains("whether the source still changes"));
     assert!(looking.is_some());
     writer.set("/app", b"changed at the last moment");
-    let hasty_end = hasty.wait().expect("ours").code();
+    let exit_code = cutover.wait().expect("ours").code();
     let messages: Vec<String> = remarks.map_while(Result::ok).collect();
     assert!(
-        hasty_end == Some(4) && messages.join(" ").contains("still changes: /app "),
-        "{hasty_end:?} {messages:?}"
+        exit_code == Some(4) && messages.join(" ").contains("still changes: /app "),
+        "{exit_code:?} {messages:?}"
     );
 }
 
@@ -441,7 +441,7 @@ fn cutover_keeps_everything(dev: &Dev, from: &str) {
 
 #[test]
 #[ignore = "needs a real ZooKeeper: `cargo xtask verify zookeeper`"]
-fn a_source_that_goes_away_ends_the_copy_and_the_same_words_go_on() {
+fn a_copy_keeps_other_data_and_ends_when_its_source_fails() {
     let source = genuine();
     let data = tempfile::tempdir().expect("a folder");
     let dev = Dev::start(&data.path().join("q"));

@@ -11,7 +11,7 @@ use crate::serve::Three;
 const WRITES: u32 = 1_000;
 
 #[tokio::test]
-async fn a_dead_member_is_told_once_in_the_leaders_log() {
+async fn a_failed_member_is_reported_once_in_the_leaders_log() {
     let mut cluster = Three::start(|_| "true".into(), &[]);
     cluster.nodes[0].succeeds(&["cluster", "init"]);
     let admin = Admin::new(&format!("quorate://{}", cluster.nodes[0].client)).expect("well-formed");

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::{
     dev,
     dev::{BINARY, Dev, pid},
-    support::{PATIENCE, wait},
+    support::{TIMEOUT, wait},
 };
 
 /// Writes each order with its own process id to a file, and confirms it.
@@ -32,7 +32,7 @@ done
 "#;
 
 /// A cluster, and a folder with a worker.
-struct Stage {
+struct Setup {
     dir: TempDir,
     cluster: Dev,
 }
@@ -58,7 +58,7 @@ impl Member {
     }
 }
 
-impl Stage {
+impl Setup {
     fn new(flags: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         let worker = dir.path().join("worker.sh");
@@ -119,7 +119,7 @@ impl Stage {
             row["moves_to"].is_null()
                 && row["leader"].as_str().is_some_and(|leader| members.contains(&leader))
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while rows.is_empty() || !rows.iter().all(is_good) {
             let bad = rows.iter().find(|row| !is_good(row));
             assert!(Instant::now() < deadline, "not settled on {members:?}: {bad:?}");
@@ -136,8 +136,8 @@ fn count(rows: &[Value], member: &str) -> usize {
 /// Runs the commands of the documentation.
 #[test]
 fn partitions_are_created_worked_on_explained_and_moved_as_typed() {
-    let stage = Stage::new(&[]);
-    stage.does(&[
+    let setup = Setup::new(&[]);
+    setup.does(&[
         "create",
         "orders",
         "--partitions",
@@ -149,31 +149,31 @@ fn partitions_are_created_worked_on_explained_and_moved_as_typed() {
         "--spread",
         "zone",
     ]);
-    let _w1 = stage.join("w1", &["--meta", "zone=a,capacity=4"], &["./worker.sh"]);
-    let _w2 = stage.join("w2", &["--meta", "zone=b,capacity=4,address=h2:9092"], &["./worker.sh"]);
-    let _w3 = stage.join("w3", &["--meta", "zone=b,capacity=4"], &["./worker.sh"]);
+    let _w1 = setup.join("w1", &["--meta", "zone=a,capacity=4"], &["./worker.sh"]);
+    let _w2 = setup.join("w2", &["--meta", "zone=b,capacity=4,address=h2:9092"], &["./worker.sh"]);
+    let _w3 = setup.join("w3", &["--meta", "zone=b,capacity=4"], &["./worker.sh"]);
     wait("three members", || {
-        stage.part(&["members", "orders"]).as_array().is_some_and(|members| members.len() == 3)
+        setup.part(&["members", "orders"]).as_array().is_some_and(|members| members.len() == 3)
     });
-    let rows = stage.settled(&["w1", "w2", "w3"]);
+    let rows = setup.settled(&["w1", "w2", "w3"]);
     assert_eq!(rows.len(), 64);
     // Each partition has a replica in both zones, and w1 is the only member in its zone.
     assert!(rows.iter().all(|row| {
         row["members"].as_array().is_some_and(|members| members.contains(&json!("w1")))
     }));
     // Other output of a worker is passed on, but its confirmations aren't.
-    assert!(stage.text("w1").starts_with("w1 in orders is "), "{}", stage.text("w1"));
-    assert_eq!(stage.text("w1").lines().count(), 1);
+    assert!(setup.text("w1").starts_with("w1 in orders is "), "{}", setup.text("w1"));
+    assert_eq!(setup.text("w1").lines().count(), 1);
 
-    let described = stage.part(&["describe", "orders"]);
+    let described = setup.part(&["describe", "orders"]);
     assert_eq!(described["resources"][0]["partitions"], 64);
     assert_eq!(described["members"].as_array().map(Vec::len), Some(3));
-    let why = stage.part(&["why", "orders", "17"]);
+    let why = setup.part(&["why", "orders", "17"]);
     assert_eq!(
         (&why["condition"], why["members"].as_array().map(Vec::len)),
         (&json!("settled"), Some(2))
     );
-    let route = stage.part(&["route", "orders", "--key", "customer-42"]);
+    let route = setup.part(&["route", "orders", "--key", "customer-42"]);
     let partition = route["partition"]
         .as_u64()
         .and_then(|partition| usize::try_from(partition).ok())
@@ -184,59 +184,59 @@ fn partitions_are_created_worked_on_explained_and_moved_as_typed() {
     );
 
     // `plan` changes nothing. Without w2, everything in zone b is on w3.
-    let plan = stage.part(&["plan", "orders", "--drain", "w2"]);
+    let plan = setup.part(&["plan", "orders", "--drain", "w2"]);
     assert_eq!(plan["after"]["moves"], 32);
     assert!(
         plan["moves"]
             .as_array()
             .is_some_and(|moves| moves.iter().any(|one| one["reason"] == "drained"))
     );
-    assert_eq!(stage.part(&["plan", "orders"])["moves"], json!([]));
-    stage.does(&["stoppable", "orders", "w2"]);
+    assert_eq!(setup.part(&["plan", "orders"])["moves"], json!([]));
+    setup.does(&["stoppable", "orders", "w2"]);
     assert!(
-        stage.refused(1, &["stoppable", "orders", "w1"]).contains("rules"),
+        setup.refused(1, &["stoppable", "orders", "w1"]).contains("rules"),
         "its zone has no other member"
     );
-    stage.does(&["drain", "orders", "w2", "--wait"]);
-    stage.settled(&["w1", "w3"]);
-    stage.does(&["drain", "orders", "w2", "--undo"]);
-    let rows = stage.settled(&["w1", "w2", "w3"]);
+    setup.does(&["drain", "orders", "w2", "--wait"]);
+    setup.settled(&["w1", "w3"]);
+    setup.does(&["drain", "orders", "w2", "--undo"]);
+    let rows = setup.settled(&["w1", "w2", "w3"]);
     let other = if rows[17]["leader"] == "w1" { "w2" } else { "w1" };
-    stage.does(&["pin", "orders", "17", other]);
-    wait("the pin", || stage.part(&["ls", "orders"])[17]["leader"] == other);
-    stage.does(&["pin", "orders", "17", "--remove"]);
-    stage.does(&["freeze", "orders"]);
-    stage.does(&["maintenance", "on"]);
-    let groups = stage.part(&["ls"]);
+    setup.does(&["pin", "orders", "17", other]);
+    wait("the pin", || setup.part(&["ls", "orders"])[17]["leader"] == other);
+    setup.does(&["pin", "orders", "17", "--remove"]);
+    setup.does(&["freeze", "orders"]);
+    setup.does(&["maintenance", "on"]);
+    let groups = setup.part(&["ls"]);
     assert_eq!((&groups[0]["maintenance"], &groups[0]["frozen"]), (&json!("manual"), &json!(true)));
-    stage.does(&["maintenance", "off"]);
-    stage.does(&["freeze", "orders", "--undo"]);
+    setup.does(&["maintenance", "off"]);
+    setup.does(&["freeze", "orders", "--undo"]);
 
-    stage.does(&["offsets", "commit", "orders", "17", "4711"]);
-    stage.does(&["offsets", "end", "orders", "17", "4800"]);
+    setup.does(&["offsets", "commit", "orders", "17", "4711"]);
+    setup.does(&["offsets", "end", "orders", "17", "4800"]);
     let offset = json!({"partition": 17, "offset": 4711, "end": 4800, "lag": 89});
-    assert_eq!(stage.part(&["offsets", "ls", "orders"])[17], offset);
-    assert!(stage.refused(4, &["offsets", "commit", "orders", "17", "12"]).contains("4711"));
-    stage.does(&["offsets", "commit", "orders", "17", "12", "--rewind"]);
-    stage.refused(4, &["offsets", "commit", "orders", "17", "4712", "--epoch", "1"]);
+    assert_eq!(setup.part(&["offsets", "ls", "orders"])[17], offset);
+    assert!(setup.refused(4, &["offsets", "commit", "orders", "17", "12"]).contains("4711"));
+    setup.does(&["offsets", "commit", "orders", "17", "12", "--rewind"]);
+    setup.refused(4, &["offsets", "commit", "orders", "17", "4712", "--epoch", "1"]);
 }
 
 #[test]
-fn whoever_is_killed_others_get_the_partitions_and_no_worker_is_left() {
-    let stage = Stage::new(&[]);
-    stage.does(&["create", "orders", "--partitions", "10"]);
+fn after_any_kill_others_get_the_partitions_and_no_worker_is_left() {
+    let setup = Setup::new(&[]);
+    setup.does(&["create", "orders", "--partitions", "10"]);
     let flags = ["--ttl", "2s"];
-    let w1 = stage.join("w1", &flags, &["./worker.sh"]);
-    let w2 = stage.join("w2", &flags, &["./worker.sh"]);
+    let w1 = setup.join("w1", &flags, &["./worker.sh"]);
+    let w2 = setup.join("w2", &flags, &["./worker.sh"]);
     let rows = {
         wait("both share", || {
-            let rows = stage.settled(&["w1", "w2"]);
+            let rows = setup.settled(&["w1", "w2"]);
             count(&rows, "w1") == 5 && count(&rows, "w2") == 5
         });
-        stage.settled(&["w1", "w2"])
+        setup.settled(&["w1", "w2"])
     };
     let worker = |id: &str| -> i32 {
-        let text = stage.text(id);
+        let text = setup.text(id);
         text.lines()
             .next()
             .and_then(|line| line.rsplit(' ').next()?.parse().ok())
@@ -245,10 +245,10 @@ fn whoever_is_killed_others_get_the_partitions_and_no_worker_is_left() {
 
     // `part join` is killed, and so is the cluster's leader: the worker is stopped, too.
     let orphan = worker("w1");
-    kill_process(pid(stage.cluster.pids[stage.cluster.leader() - 1]), Signal::KILL)
+    kill_process(pid(setup.cluster.pids[setup.cluster.leader() - 1]), Signal::KILL)
         .expect("it runs");
     w1.send(Signal::KILL);
-    let after = stage.settled(&["w2"]);
+    let after = setup.settled(&["w2"]);
     assert!(!is_running(orphan), "the worker is killed before others get its partitions");
 
     for (before, after) in rows.iter().zip(&after).filter(|(before, _)| before["leader"] == "w1") {
@@ -259,11 +259,11 @@ fn whoever_is_killed_others_get_the_partitions_and_no_worker_is_left() {
     }
 
     // The worker is killed: the member leaves, with the worker's exit code.
-    let _w3 = stage.join("w3", &flags, &["./worker.sh"]);
-    stage.settled(&["w2", "w3"]);
+    let _w3 = setup.join("w3", &flags, &["./worker.sh"]);
+    setup.settled(&["w2", "w3"]);
     kill_process(pid(worker("w2")), Signal::KILL).expect("it runs");
     assert_eq!(w2.code(), Some(137));
-    stage.settled(&["w3"]);
+    setup.settled(&["w3"]);
 }
 
 fn is_running(raw: i32) -> bool {
@@ -272,18 +272,18 @@ fn is_running(raw: i32) -> bool {
 }
 
 #[test]
-fn a_member_that_drains_gives_everything_away_before_its_worker_stops() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    stage.does(&["create", "orders", "--partitions", "10"]);
-    let w1 = stage.join("w1", &["--drain"], &["./worker.sh"]);
-    stage.settled(&["w1"]);
-    let _w2 = stage.join("w2", &[], &["sh", "-c", "while read -r line; do echo \"$line\"; done"]);
-    wait("w2 takes part", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
+fn a_member_that_drains_hands_over_all_partitions_before_its_worker_stops() {
+    let setup = Setup::new(&["--nodes", "1"]);
+    setup.does(&["create", "orders", "--partitions", "10"]);
+    let w1 = setup.join("w1", &["--drain"], &["./worker.sh"]);
+    setup.settled(&["w1"]);
+    let _w2 = setup.join("w2", &[], &["sh", "-c", "while read -r line; do echo \"$line\"; done"]);
+    wait("w2 takes part", || count(&setup.settled(&["w1", "w2"]), "w2") == 5);
     w1.send(Signal::TERM);
     assert_eq!(w1.code(), Some(143));
 
-    stage.settled(&["w2"]);
-    let orders = stage.text("worker.sh.w1");
+    setup.settled(&["w2"]);
+    let orders = setup.text("worker.sh.w1");
     let last = |partition: usize| {
         let name = format!("\"partition\":{partition},");
         orders.lines().rfind(|line| line.contains(&name)).unwrap_or_default().to_owned()
@@ -296,13 +296,13 @@ fn a_member_that_drains_gives_everything_away_before_its_worker_stops() {
 
 #[test]
 fn a_program_reads_the_orders_of_a_new_session_and_none_of_the_one_before() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    stage.does(&["create", "orders", "--partitions", "10"]);
-    let _w1 = stage.join("w1", &[], &["./worker.sh"]);
-    let before = stage.settled(&["w1"]);
-    let w1 = stage.join("w1-again", &["--id", "w1", "--takeover"], &[]);
-    wait("its orders", || stage.text("w1-again").lines().count() >= 10);
-    let orders = stage.text("w1-again");
+    let setup = Setup::new(&["--nodes", "1"]);
+    setup.does(&["create", "orders", "--partitions", "10"]);
+    let _w1 = setup.join("w1", &[], &["./worker.sh"]);
+    let before = setup.settled(&["w1"]);
+    let w1 = setup.join("w1-again", &["--id", "w1", "--takeover"], &[]);
+    wait("its orders", || setup.text("w1-again").lines().count() >= 10);
+    let orders = setup.text("w1-again");
     for line in orders.lines() {
         let order: Value = serde_json::from_str(line).expect("JSON");
         let partition = order["partition"]
@@ -321,34 +321,34 @@ fn a_program_reads_the_orders_of_a_new_session_and_none_of_the_one_before() {
 
 #[test]
 fn a_restart_within_the_grace_moves_nothing() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    stage.does(&["create", "orders", "--partitions", "10"]);
+    let setup = Setup::new(&["--nodes", "1"]);
+    setup.does(&["create", "orders", "--partitions", "10"]);
     let flags = ["--grace", "5m"];
-    let w1 = stage.join("w1", &flags, &["./worker.sh"]);
-    let _w2 = stage.join("w2", &flags, &["./worker.sh"]);
-    wait("both share", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
+    let w1 = setup.join("w1", &flags, &["./worker.sh"]);
+    let _w2 = setup.join("w2", &flags, &["./worker.sh"]);
+    wait("both share", || count(&setup.settled(&["w1", "w2"]), "w2") == 5);
     let leaders =
         |rows: Vec<Value>| rows.into_iter().map(|row| row["leader"].clone()).collect::<Vec<_>>();
-    let before = leaders(stage.settled(&["w1", "w2"]));
+    let before = leaders(setup.settled(&["w1", "w2"]));
 
     w1.send(Signal::TERM);
     assert_eq!(w1.code(), Some(143));
-    let _w1 = stage.join("w1", &flags, &["./worker.sh"]);
+    let _w1 = setup.join("w1", &flags, &["./worker.sh"]);
     wait("w1 is back", || {
-        stage
+        setup
             .part(&["members", "orders"])
             .as_array()
             .is_some_and(|all| all.iter().all(|one| one["state"] == "present"))
     });
-    assert_eq!(leaders(stage.settled(&["w1", "w2"])), before);
+    assert_eq!(leaders(setup.settled(&["w1", "w2"])), before);
 }
 
 #[test]
 fn what_is_refused_names_the_thing_and_the_next_step() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    stage.does(&["create", "orders", "--partitions", "6"]);
-    stage.does(&["create", "shop/a", "--partitions", "2"]);
-    stage.does(&["create", "shop/b", "--partitions", "2"]);
+    let setup = Setup::new(&["--nodes", "1"]);
+    setup.does(&["create", "orders", "--partitions", "6"]);
+    setup.does(&["create", "shop/a", "--partitions", "2"]);
+    setup.does(&["create", "shop/b", "--partitions", "2"]);
     for (code, arguments, expected) in [
         (2, &["create", "x", "--partitions", "0"][..], "partitions"),
         (2, &["create", "x", "--partitions", "9", "--strategy", "fair"], "no strategy `fair`"),
@@ -373,13 +373,13 @@ fn what_is_refused_names_the_thing_and_the_next_step() {
         (2, &["join", "orders", "--id", "w1", "--meta", "capacity=x", "--", "true"], "capacity"),
         (127, &["join", "orders", "--id", "w1", "--", "./nothing"], "./nothing"),
     ] {
-        let message = stage.refused(code, arguments);
+        let message = setup.refused(code, arguments);
         assert!(message.contains(expected), "{arguments:?}: {message}");
     }
 
-    stage.does(&["delete", "shop", "--all"]);
-    stage.does(&["delete", "orders"]);
-    assert_eq!(stage.part(&["ls"]), json!([]));
+    setup.does(&["delete", "shop", "--all"]);
+    setup.does(&["delete", "orders"]);
+    assert_eq!(setup.part(&["ls"]), json!([]));
 }
 
 #[test]
@@ -420,14 +420,14 @@ fn scenarios_are_simulated_without_a_cluster() {
 fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_it() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &[], false);
-    let stage = Stage { dir, cluster };
+    let setup = Setup { dir, cluster };
     let activate = |component: &str| {
-        let installed = stage.cluster.json(&[
+        let installed = setup.cluster.json(&[
             "recipe",
             "install",
             &format!("{}/{component}", env!("CARGO_MANIFEST_DIR")),
         ]);
-        stage.cluster.json(&[
+        setup.cluster.json(&[
             "recipe",
             "activate",
             "assignment",
@@ -437,16 +437,16 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
     };
     activate("tests/released/05db317/assignment.wasm");
     for at in 0..4 {
-        stage.does(&["create", &format!("orders/r{at}"), "--partitions", "25000"]);
+        setup.does(&["create", &format!("orders/r{at}"), "--partitions", "25000"]);
     }
-    let _member = stage.join("w", &[], &["cat"]);
+    let _member = setup.join("w", &[], &["cat"]);
 
     let warning = "the group `orders` of the recipe `assignment` has no plan: ";
     let output = |endpoint: &str, arguments: &[&str]| {
         let output = dev::quorate(endpoint, arguments);
         (output.status.code(), String::from_utf8(output.stdout).expect("text"))
     };
-    let endpoints: Vec<&str> = stage.cluster.endpoints.split(',').collect();
+    let endpoints: Vec<&str> = setup.cluster.endpoints.split(',').collect();
     assert_eq!(endpoints.len(), 3);
     for endpoint in &endpoints {
         wait("the status warns", || output(endpoint, &["cluster", "status"]).1.contains(warning));
@@ -454,14 +454,14 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
         assert!(code == Some(1) && findings.contains(warning), "{code:?}: {findings}");
     }
 
-    let reason = stage.part(&["describe", "orders"])["no_plan"].clone();
+    let reason = setup.part(&["describe", "orders"])["no_plan"].clone();
     assert!(
         reason
             .as_str()
             .is_some_and(|reason| reason.contains("activate") && !reason.starts_with(';')),
         "{reason}"
     );
-    let why = stage.part(&["why", "orders/r0", "0"]);
+    let why = setup.part(&["why", "orders/r0", "0"]);
     assert_eq!(
         (&why["no_plan"], &why["condition"]),
         (&reason, &json!("no owner yet: it waits for a plan"))
@@ -469,16 +469,16 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
 
     activate("../plugins/recipes/assignment/assignment.wasm");
     wait("the warning ends", || !output(endpoints[0], &["cluster", "status"]).1.contains(warning));
-    wait("it has an owner", || stage.part(&["why", "orders/r0", "0"])["leader"] == "w");
+    wait("it has an owner", || setup.part(&["why", "orders/r0", "0"])["leader"] == "w");
 }
 
 #[test]
 fn a_follower_that_has_replaced_another_counts_for_stoppable() {
-    let stage = Stage::new(&[]);
-    stage.does(&["create", "orders", "--partitions", "12", "--replicas", "2"]);
-    let _first = ["w1", "w2"].map(|id| stage.join(id, &[], &["cat"]));
+    let setup = Setup::new(&[]);
+    setup.does(&["create", "orders", "--partitions", "12", "--replicas", "2"]);
+    let _first = ["w1", "w2"].map(|id| setup.join(id, &[], &["cat"]));
     let has_replicas = |id: &str| {
-        let members = stage.part(&["members", "orders"]);
+        let members = setup.part(&["members", "orders"]);
         members
             .as_array()
             .expect("rows")
@@ -487,10 +487,10 @@ fn a_follower_that_has_replaced_another_counts_for_stoppable() {
     };
     wait("two members have all", || has_replicas("w1") && has_replicas("w2"));
 
-    let _third = stage.join("w3", &[], &["cat"]);
+    let _third = setup.join("w3", &[], &["cat"]);
     wait("the third has its share", || has_replicas("w3"));
-    stage.settled(&["w1", "w2", "w3"]);
+    setup.settled(&["w1", "w2", "w3"]);
     for id in ["w1", "w2", "w3"] {
-        stage.does(&["stoppable", "orders", id]);
+        setup.does(&["stoppable", "orders", id]);
     }
 }

@@ -61,12 +61,12 @@ impl Drop for Running {
 }
 
 /// A cluster, and a folder for the output of commands.
-struct Stage {
+struct Setup {
     dir: TempDir,
     cluster: Dev,
 }
 
-impl Stage {
+impl Setup {
     fn new(flags: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         let cluster = Dev::start(&dir.path().join("data"), flags, true);
@@ -144,52 +144,52 @@ fn wait_for_exit(raw: i32) {
 }
 
 #[test]
-fn commands_take_turns_over_the_death_of_holders_and_leaders() {
-    let stage = Stage::new(&[]);
+fn commands_take_turns_while_holders_and_leaders_are_killed() {
+    let setup = Setup::new(&[]);
     let show = ["lock", "show", "nightly"];
     let run = |name: &str| {
-        let command = stage.command_until_go_file(name);
+        let command = setup.command_until_go_file(name);
         Running::start(
-            &stage.cluster,
+            &setup.cluster,
             &["lock", "run", "nightly", "--ttl", "3s", "--", "sh", "-c", &command],
         )
     };
     let first = run("first");
-    let (token, _) = stage.token_and_pid("first");
+    let (token, _) = setup.token_and_pid("first");
     let second = run("second");
-    stage.until(&show, "waits", 1);
+    setup.until(&show, "waits", 1);
     let third = run("third");
-    stage.until(&show, "waits", 2);
+    setup.until(&show, "waits", 2);
     assert_eq!(
-        stage.code(&["lock", "run", "nightly", "--timeout", "1s", "--", "true"]),
+        setup.code(&["lock", "run", "nightly", "--timeout", "1s", "--", "true"]),
         Some(1),
         "not in time"
     );
 
-    kill_process(pid(stage.cluster.pids[stage.cluster.leader() - 1]), Signal::KILL)
+    kill_process(pid(setup.cluster.pids[setup.cluster.leader() - 1]), Signal::KILL)
         .expect("the leader runs");
-    stage.go("first");
+    setup.go("first");
     assert_eq!(first.code(), Some(7), "the exit code is the command's");
-    let (next, holder_pid) = stage.token_and_pid("second");
+    let (next, holder_pid) = setup.token_and_pid("second");
     assert!(next > token, "{next} after {token}");
 
     // The system kills its command as well, and its session expires a little later.
     second.send(Signal::KILL);
     let _ = second.ended();
     wait_for_exit(holder_pid);
-    let (last, _) = stage.token_and_pid("third");
+    let (last, _) = setup.token_and_pid("third");
     assert!(last > next, "{last} after {next}");
-    stage.go("third");
+    setup.go("third");
     assert_eq!(third.code(), Some(7));
-    assert_eq!(stage.cluster.json(&show), json!([]), "nothing is left of it");
+    assert_eq!(setup.cluster.json(&show), json!([]), "nothing is left of it");
 }
 
 #[test]
-fn commands_end_before_what_they_hold_is_anothers() {
-    let stage = Stage::new(&["--nodes", "1"]);
+fn commands_exit_before_another_client_gets_what_they_hold() {
+    let setup = Setup::new(&["--nodes", "1"]);
     let exits_on = |name: &str, signal: &str| {
-        let out = stage.file(name);
-        let ready = stage.file(&format!("{name}.ready"));
+        let out = setup.file(name);
+        let ready = setup.file(&format!("{name}.ready"));
         let trap = format!(
             "trap 'echo told > {}; exit 3' {signal}; echo $$ > {}",
             out.display(),
@@ -200,53 +200,53 @@ fn commands_end_before_what_they_hold_is_anothers() {
 
     let run = |key: &str, command: &str| {
         Running::start(
-            &stage.cluster,
+            &setup.cluster,
             &["lock", "run", key, "--ttl", "3s", "--", "sh", "-c", command],
         )
     };
 
     // The lock is broken: the command gets SIGTERM and exits.
     let broken = run("a", &exits_on("broken", "TERM"));
-    stage.written("broken.ready");
-    let rows = stage.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
+    setup.written("broken.ready");
+    let rows = setup.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
     assert_eq!(
         (rows[0]["state"].as_str(), rows.as_array().map(Vec::len)),
         (Some("broken"), Some(1)),
         "{rows}"
     );
     assert_eq!(broken.code(), Some(3));
-    assert_eq!(stage.text("broken"), "told");
+    assert_eq!(setup.text("broken"), "told");
     assert!(
-        stage.refused(6, &["lock", "break", "a", "--reason", "x"]).contains("nobody holds `a`")
+        setup.refused(6, &["lock", "break", "a", "--reason", "x"]).contains("nobody holds `a`")
     );
 
     // The command ignores SIGTERM, so it is killed.
     let stubborn = run("a", &exits_on("stubborn", "INT").replace("trap", "trap '' TERM; trap"));
-    stage.written("stubborn.ready");
-    stage.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
+    setup.written("stubborn.ready");
+    setup.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
     assert_eq!(stubborn.code(), Some(137));
 
     // `quorate` is interrupted: the command gets the signal, and the lock is free at once.
     let interrupted = run("a", &exits_on("interrupted", "INT"));
-    stage.written("interrupted.ready");
+    setup.written("interrupted.ready");
     interrupted.send(Signal::INT);
     assert_eq!(interrupted.code(), Some(3));
-    assert_eq!(stage.code(&["lock", "run", "a", "--timeout", "30s", "--", "true"]), Some(0));
+    assert_eq!(setup.code(&["lock", "run", "a", "--timeout", "30s", "--", "true"]), Some(0));
 
     // `quorate` is interrupted while it waits: it leaves the queue at once.
-    let holder = run("a", &stage.command_until_go_file("holder"));
-    stage.written("holder");
+    let holder = run("a", &setup.command_until_go_file("holder"));
+    setup.written("holder");
     let waiter = run("a", "true");
-    stage.until(&["lock", "show", "a"], "waits", 1);
+    setup.until(&["lock", "show", "a"], "waits", 1);
     waiter.send(Signal::INT);
     assert_eq!(waiter.code(), Some(130));
 
-    stage.until(&["lock", "show", "a"], "waits", 0);
+    setup.until(&["lock", "show", "a"], "waits", 0);
     // The connection to the cluster is lost: the command gets SIGTERM and is then killed, although
     // `quorate` can't find out whether the session has expired.
     let cut = run("b", &exits_on("cut", "INT").replace("trap", "trap '' TERM; trap"));
-    let command: i32 = stage.written("cut.ready").parse().expect("a pid");
-    let node = pid(stage.cluster.pids[0]);
+    let command: i32 = setup.written("cut.ready").parse().expect("a pid");
+    let node = pid(setup.cluster.pids[0]);
     kill_process(node, Signal::STOP).expect("it runs");
     wait_for_exit(command);
     kill_process(node, Signal::CONT).expect("it runs");
@@ -254,28 +254,28 @@ fn commands_end_before_what_they_hold_is_anothers() {
 
     drop(holder);
     // `quorate` is killed: everything that the command has started is killed, too.
-    let started = stage.file("started").display().to_string();
+    let started = setup.file("started").display().to_string();
     let killed = run("c", &format!("sleep 600 & echo $! > {started}; wait"));
-    let started = stage.written("started").parse().expect("a pid");
+    let started = setup.written("started").parse().expect("a pid");
     killed.send(Signal::KILL);
     wait_for_exit(started);
 
     // Commands that can't be executed.
-    assert_eq!(stage.code(&["lock", "run", "c", "--", "/no/such/command"]), Some(127));
-    assert_eq!(stage.code(&["lock", "run", "c", "--", "/dev/null"]), Some(126));
+    assert_eq!(setup.code(&["lock", "run", "c", "--", "/no/such/command"]), Some(127));
+    assert_eq!(setup.code(&["lock", "run", "c", "--", "/dev/null"]), Some(126));
 }
 
 #[test]
 fn queues_hand_out_work_until_it_is_done() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     for (data, flags) in [("low", &[][..]), ("high", &["--priority", "5"]), ("{\"n\":1}", &[])] {
-        let put = stage.cluster.json(&[&["queue", "put", "jobs", data], flags].concat());
+        let put = setup.cluster.json(&[&["queue", "put", "jobs", data], flags].concat());
         assert_eq!((put["ids"].as_array().map(Vec::len), &put["duplicates"]), (Some(1), &json!(0)));
     }
     let again = ["queue", "put", "jobs", "once", "--dedup", "k", "--delay", "1h"];
-    assert_eq!(stage.cluster.json(&again)["duplicates"], 0);
-    assert_eq!(stage.cluster.json(&again)["duplicates"], 1);
-    let stats = stage.cluster.json(&["queue", "show", "jobs"]);
+    assert_eq!(setup.cluster.json(&again)["duplicates"], 0);
+    assert_eq!(setup.cluster.json(&again)["duplicates"], 1);
+    let stats = setup.cluster.json(&["queue", "show", "jobs"]);
     assert_eq!(
         (&stats["ready"], &stats["delayed"], &stats["in_flight"]),
         (&json!(3), &json!(1), &json!(0)),
@@ -284,26 +284,26 @@ fn queues_hand_out_work_until_it_is_done() {
 
     // The item with the highest priority comes first. The command reads it from standard input, and
     // gets the token.
-    let out = stage.file("out");
+    let out = setup.file("out");
     let work = format!(
         "cat > {0}; echo \" $QUORATE_ITEM_ATTEMPT ${{QUORATE_FENCING_TOKEN:+token}}\" >> {0}",
         out.display()
     );
     let take = |command: &str| {
-        stage.code(&["queue", "take", "jobs", "--timeout", "30s", "--", "sh", "-c", command])
+        setup.code(&["queue", "take", "jobs", "--timeout", "30s", "--", "sh", "-c", command])
     };
     assert_eq!(take(&work), Some(0));
-    assert_eq!(stage.text("out"), "high 1 token");
+    assert_eq!(setup.text("out"), "high 1 token");
     // After a failure without a delay, the item is the first one in the queue again.
     assert_eq!(stats["retry_delay_ms"], 1_000);
-    stage.cluster.json(&["queue", "configure", "jobs", "--retry-delay", "0s"]);
+    setup.cluster.json(&["queue", "configure", "jobs", "--retry-delay", "0s"]);
     assert_eq!(take("exit 9"), Some(9));
     assert_eq!(take(&work), Some(0));
-    assert_eq!(stage.text("out"), "low 2 token");
+    assert_eq!(setup.text("out"), "low 2 token");
     // The process is killed while it has an item: its session expires, and the item can be taken
     // again.
     let killed = Running::start(
-        &stage.cluster,
+        &setup.cluster,
         &[
             "queue",
             "take",
@@ -313,26 +313,26 @@ fn queues_hand_out_work_until_it_is_done() {
             "--",
             "sh",
             "-c",
-            &stage.command_until_go_file("worker"),
+            &setup.command_until_go_file("worker"),
         ],
     );
-    stage.written("worker");
-    assert_eq!(stage.cluster.json(&["queue", "show", "jobs"])["in_flight"], 1);
+    setup.written("worker");
+    assert_eq!(setup.cluster.json(&["queue", "show", "jobs"])["in_flight"], 1);
     killed.send(Signal::KILL);
     let _ = killed.ended();
     assert_eq!(take(&work), Some(0));
-    assert_eq!(stage.text("out"), "{\"n\":1} 2 token");
+    assert_eq!(setup.text("out"), "{\"n\":1} 2 token");
     assert_eq!(
-        stage.code(&["queue", "take", "jobs", "--timeout", "1s"]),
+        setup.code(&["queue", "take", "jobs", "--timeout", "1s"]),
         Some(1),
         "nothing is ready"
     );
 
     // A waiting process gets the next item.
-    let waiting = Running::start(&stage.cluster, &["queue", "take", "jobs", "-o", "json"]);
-    let waits = || stage.cluster.json(&["queue", "show", "jobs"])["takers"] == 1;
+    let waiting = Running::start(&setup.cluster, &["queue", "take", "jobs", "-o", "json"]);
+    let waits = || setup.cluster.json(&["queue", "show", "jobs"])["takers"] == 1;
     wait("a taker", waits);
-    stage.cluster.json(&["queue", "put", "jobs", "late"]);
+    setup.cluster.json(&["queue", "put", "jobs", "late"]);
     let mut waiting = waiting;
     let mut message = String::new();
     std::io::Read::read_to_string(&mut waiting.0.stdout.take().expect("piped"), &mut message)
@@ -344,32 +344,32 @@ fn queues_hand_out_work_until_it_is_done() {
     // After too many attempts, the item becomes a dead letter with the reason. It can be put back
     // into the queue.
     assert_eq!(
-        stage.cluster.json(&["queue", "configure", "bad", "--attempts", "1", "--max", "1"])["attempts"],
+        setup.cluster.json(&["queue", "configure", "bad", "--attempts", "1", "--max", "1"])["attempts"],
         1
     );
-    stage.cluster.json(&["queue", "put", "bad", "x"]);
-    assert_eq!(stage.code(&["queue", "put", "bad", "y", "--timeout", "1s"]), Some(1), "it is full");
-    assert_eq!(stage.code(&["queue", "take", "bad", "--", "sh", "-c", "exit 4"]), Some(4));
-    let dead = stage.cluster.json(&["queue", "dead", "ls", "bad"]);
+    setup.cluster.json(&["queue", "put", "bad", "x"]);
+    assert_eq!(setup.code(&["queue", "put", "bad", "y", "--timeout", "1s"]), Some(1), "it is full");
+    assert_eq!(setup.code(&["queue", "take", "bad", "--", "sh", "-c", "exit 4"]), Some(4));
+    let dead = setup.cluster.json(&["queue", "dead", "ls", "bad"]);
     assert_eq!(
         (&dead[0]["data"], &dead[0]["reason"]),
         (&json!("x"), &json!("exit code 4")),
         "{dead}"
     );
     let id = dead[0]["id"].as_str().expect("an id");
-    assert_eq!(stage.code(&["queue", "dead", "revive", "bad", id]), Some(0));
-    assert_eq!(stage.code(&["queue", "dead", "rm", "bad", id]), Some(6), "it is an item again");
-    assert_eq!(stage.code(&["queue", "rm", "bad"]), Some(4), "it is in use");
-    assert_eq!(stage.code(&["queue", "take", "bad"]), Some(0));
-    assert_eq!(stage.code(&["queue", "rm", "bad"]), Some(0));
-    assert_eq!(stage.code(&["queue", "show", "bad"]), Some(6));
+    assert_eq!(setup.code(&["queue", "dead", "revive", "bad", id]), Some(0));
+    assert_eq!(setup.code(&["queue", "dead", "rm", "bad", id]), Some(6), "it is an item again");
+    assert_eq!(setup.code(&["queue", "rm", "bad"]), Some(4), "it is in use");
+    assert_eq!(setup.code(&["queue", "take", "bad"]), Some(0));
+    assert_eq!(setup.code(&["queue", "rm", "bad"]), Some(0));
+    assert_eq!(setup.code(&["queue", "show", "bad"]), Some(6));
 }
 
 #[test]
 fn the_candidate_with_the_higher_priority_is_next_and_observers_see_every_change() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     let mut observer =
-        Running::start(&stage.cluster, &["elect", "observe", "web", "--count", "3", "-o", "json"]);
+        Running::start(&setup.cluster, &["elect", "observe", "web", "--count", "3", "-o", "json"]);
     let mut observed = std::io::BufReader::new(observer.0.stdout.take().expect("piped"));
     let mut next = || {
         let mut line = String::new();
@@ -379,13 +379,13 @@ fn the_candidate_with_the_higher_priority_is_next_and_observers_see_every_change
     assert_eq!(next()["leader"], Value::Null);
 
     let candidate = |name: &str, priority: &str| {
-        let command = stage.command_until_go_file(name);
+        let command = setup.command_until_go_file(name);
         let flags =
             ["--id", name, "--priority", priority, "--data", name, "--", "sh", "-c", &command];
-        Running::start(&stage.cluster, &[&["elect", "run", "web"][..], &flags].concat())
+        Running::start(&setup.cluster, &[&["elect", "run", "web"][..], &flags].concat())
     };
     let first = candidate("one", "0");
-    let (token, _) = stage.token_and_pid("one");
+    let (token, _) = setup.token_and_pid("one");
     let seen = next();
     assert_eq!(
         (&seen["leader"]["data"], &seen["leader"]["token"]),
@@ -394,13 +394,13 @@ fn the_candidate_with_the_higher_priority_is_next_and_observers_see_every_change
     );
 
     let second = candidate("two", "0");
-    stage.until(&["elect", "show", "web"], "waits", 1);
+    setup.until(&["elect", "show", "web"], "waits", 1);
     let third = candidate("three", "7");
-    stage.until(&["elect", "show", "web"], "waits", 2);
+    setup.until(&["elect", "show", "web"], "waits", 2);
 
-    let deposed = stage.cluster.json(&["elect", "resign", "web", "--reason", "repair"]);
+    let deposed = setup.cluster.json(&["elect", "resign", "web", "--reason", "repair"]);
     assert_eq!(deposed["id"], "one");
-    assert_eq!(first.code(), Some(143), "it was told to end");
+    assert_eq!(first.code(), Some(143), "it got SIGTERM");
     let seen = next();
     assert_eq!(
         (&seen["leader"]["id"], &seen["reason"]),
@@ -409,96 +409,96 @@ fn the_candidate_with_the_higher_priority_is_next_and_observers_see_every_change
     );
     assert_eq!(observer.code(), Some(0));
 
-    stage.go("three");
+    setup.go("three");
     assert_eq!(third.code(), Some(7));
-    stage.written("two");
-    stage.go("two");
+    setup.written("two");
+    setup.go("two");
     assert_eq!(second.code(), Some(7));
 }
 
 #[test]
 fn a_command_waits_until_a_semaphore_has_enough_permits() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     let permits = |name: &str| {
-        let command = stage.command_until_go_file(name);
+        let command = setup.command_until_go_file(name);
         let flags = ["--permits", "2", "--limit", "3", "--", "sh", "-c", &command];
-        Running::start(&stage.cluster, &[&["semaphore", "run", "gpu"][..], &flags].concat())
+        Running::start(&setup.cluster, &[&["semaphore", "run", "gpu"][..], &flags].concat())
     };
 
     let first = permits("gpu-1");
-    stage.written("gpu-1");
+    setup.written("gpu-1");
     let second = permits("gpu-2");
-    stage.until(&["semaphore", "show", "gpu"], "waits", 1);
-    assert!(!stage.file("gpu-2").exists());
+    setup.until(&["semaphore", "show", "gpu"], "waits", 1);
+    assert!(!setup.file("gpu-2").exists());
     assert!(
-        stage
+        setup
             .refused(4, &["semaphore", "run", "gpu", "--limit", "9", "--", "true"])
             .contains("has 3 permits")
     );
     assert!(
-        stage
+        setup
             .refused(1, &["semaphore", "run", "gpu", "--permits", "4", "--", "true"])
             .contains("4 permits")
     );
 
     assert_eq!(
-        stage.cluster.json(&["semaphore", "resize", "gpu", "4"]),
+        setup.cluster.json(&["semaphore", "resize", "gpu", "4"]),
         json!({"limit": 4, "used": 4})
     );
-    stage.written("gpu-2");
-    ["gpu-1", "gpu-2"].into_iter().for_each(|name| stage.go(name));
+    setup.written("gpu-2");
+    ["gpu-1", "gpu-2"].into_iter().for_each(|name| setup.go(name));
     assert_eq!((first.code(), second.code()), (Some(7), Some(7)));
 }
 
 #[test]
 fn no_process_passes_a_barrier_before_all_are_waiting() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    let party = || Running::start(&stage.cluster, &["barrier", "wait", "ready", "--parties", "3"]);
+    let setup = Setup::new(&["--nodes", "1"]);
+    let party = || Running::start(&setup.cluster, &["barrier", "wait", "ready", "--parties", "3"]);
     let parties = [party(), party()];
     let waiting =
-        || stage.cluster.json(&["barrier", "show", "ready"])["rendez_vous"]["waiting"] == 2;
+        || setup.cluster.json(&["barrier", "show", "ready"])["rendez_vous"]["waiting"] == 2;
     wait("two wait", waiting);
     assert!(
-        stage.refused(4, &["barrier", "wait", "ready", "--parties", "2"]).contains("3 parties")
+        setup.refused(4, &["barrier", "wait", "ready", "--parties", "2"]).contains("3 parties")
     );
     assert_eq!(party().code(), Some(0));
     parties.into_iter().for_each(|party| assert_eq!(party.code(), Some(0)));
     assert_eq!(
-        stage.code(&["barrier", "wait", "ready", "--parties", "2", "--timeout", "1s"]),
+        setup.code(&["barrier", "wait", "ready", "--parties", "2", "--timeout", "1s"]),
         Some(1)
     );
 
     let inside = |name: &str| {
-        let command = stage.command_until_go_file(name);
+        let command = setup.command_until_go_file(name);
         Running::start(
-            &stage.cluster,
+            &setup.cluster,
             &["barrier", "run", "all", "--parties", "2", "--", "sh", "-c", &command],
         )
     };
     let both = [inside("in-1"), inside("in-2")];
     for name in ["in-1", "in-2"] {
-        stage.written(name);
+        setup.written(name);
     }
-    ["in-1", "in-2"].into_iter().for_each(|name| stage.go(name));
+    ["in-1", "in-2"].into_iter().for_each(|name| setup.go(name));
     both.into_iter().for_each(|one| assert_eq!(one.code(), Some(7)));
 
-    assert_eq!(stage.code(&["barrier", "close", "gate"]), Some(0));
-    assert_eq!(stage.code(&["barrier", "pass", "gate", "--timeout", "1s"]), Some(1));
-    assert_eq!(stage.code(&["barrier", "open", "gate"]), Some(0));
-    assert_eq!(stage.code(&["barrier", "pass", "gate"]), Some(0));
+    assert_eq!(setup.code(&["barrier", "close", "gate"]), Some(0));
+    assert_eq!(setup.code(&["barrier", "pass", "gate", "--timeout", "1s"]), Some(1));
+    assert_eq!(setup.code(&["barrier", "open", "gate"]), Some(0));
+    assert_eq!(setup.code(&["barrier", "pass", "gate"]), Some(0));
 
-    assert_eq!(stage.code(&["barrier", "latch", "set", "l", "2"]), Some(0));
-    assert_eq!(stage.cluster.json(&["barrier", "latch", "down", "l"]), json!({"count": 1}));
-    let waiter = Running::start(&stage.cluster, &["barrier", "latch", "wait", "l"]);
-    assert_eq!(stage.cluster.json(&["barrier", "latch", "down", "l"]), json!({"count": 0}));
+    assert_eq!(setup.code(&["barrier", "latch", "set", "l", "2"]), Some(0));
+    assert_eq!(setup.cluster.json(&["barrier", "latch", "down", "l"]), json!({"count": 1}));
+    let waiter = Running::start(&setup.cluster, &["barrier", "latch", "wait", "l"]);
+    assert_eq!(setup.cluster.json(&["barrier", "latch", "down", "l"]), json!({"count": 0}));
     assert_eq!(waiter.code(), Some(0));
 }
 
 #[test]
 fn observers_of_a_group_see_who_joins_and_leaves_and_why() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     let mut observer = Running::start(
-        &stage.cluster,
+        &setup.cluster,
         &["group", "observe", "workers", "--count", "4", "-o", "json"],
     );
     let mut observed = std::io::BufReader::new(observer.0.stdout.take().expect("piped"));
@@ -522,17 +522,17 @@ fn observers_of_a_group_see_who_joins_and_leaves_and_why() {
         "--ttl",
         "2s",
     ];
-    let member = Running::start(&stage.cluster, &join);
+    let member = Running::start(&setup.cluster, &join);
     let seen = next();
     assert_eq!(
         (&seen["event"], &seen["member"]["meta"]),
         (&json!("joined"), &json!({"zone": "a"})),
         "{seen}"
     );
-    assert_eq!(stage.cluster.json(&["group", "show", "workers", "--tag", "blue"])[0]["id"], "w1");
-    assert_eq!(stage.cluster.json(&["group", "show", "workers", "--tag", "red"]), json!([]));
+    assert_eq!(setup.cluster.json(&["group", "show", "workers", "--tag", "blue"])[0]["id"], "w1");
+    assert_eq!(setup.cluster.json(&["group", "show", "workers", "--tag", "red"]), json!([]));
     assert!(
-        stage.refused(4, &["group", "join", "workers", "--id", "w1"]).contains("another session")
+        setup.refused(4, &["group", "join", "workers", "--id", "w1"]).contains("another session")
     );
 
     member.send(Signal::INT);
@@ -540,32 +540,32 @@ fn observers_of_a_group_see_who_joins_and_leaves_and_why() {
     let seen = next();
     assert_eq!((&seen["event"], &seen["reason"]), (&json!("left"), &json!("left")), "{seen}");
 
-    let member = Running::start(&stage.cluster, &join);
+    let member = Running::start(&setup.cluster, &join);
     assert_eq!(next()["event"], "joined");
     assert_eq!(observer.code(), Some(0));
-    assert_eq!(stage.code(&["group", "expel", "workers", "w1", "--reason", "too slow"]), Some(0));
+    assert_eq!(setup.code(&["group", "expel", "workers", "w1", "--reason", "too slow"]), Some(0));
     assert_eq!(member.code(), Some(1), "the membership is lost");
 }
 
 #[test]
 fn counters_calls_and_components() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    assert_eq!(stage.cluster.json(&["counter", "add", "n", "5"]), json!({"value": 5}));
-    assert_eq!(stage.cluster.json(&["counter", "add", "n", "-2"]), json!({"value": 3}));
-    stage.refused(1, &["counter", "add", "n", "--max", "3"]);
-    assert!(stage.refused(4, &["counter", "set", "n", "9", "--expect", "4"]).contains("it is 3"));
-    assert_eq!(stage.code(&["counter", "set", "n", "9", "--expect", "3"]), Some(0));
-    assert_eq!(stage.cluster.json(&["counter", "get", "n"]), json!({"value": 9}));
-    assert_eq!(stage.code(&["counter", "rm", "n"]), Some(0));
-    assert_eq!(stage.code(&["counter", "get", "n"]), Some(6));
+    let setup = Setup::new(&["--nodes", "1"]);
+    assert_eq!(setup.cluster.json(&["counter", "add", "n", "5"]), json!({"value": 5}));
+    assert_eq!(setup.cluster.json(&["counter", "add", "n", "-2"]), json!({"value": 3}));
+    setup.refused(1, &["counter", "add", "n", "--max", "3"]);
+    assert!(setup.refused(4, &["counter", "set", "n", "9", "--expect", "4"]).contains("it is 3"));
+    assert_eq!(setup.code(&["counter", "set", "n", "9", "--expect", "3"]), Some(0));
+    assert_eq!(setup.cluster.json(&["counter", "get", "n"]), json!({"value": 9}));
+    assert_eq!(setup.code(&["counter", "rm", "n"]), Some(0));
+    assert_eq!(setup.code(&["counter", "get", "n"]), Some(6));
     assert_eq!(
-        stage.cluster.json(&["counter", "ids", "orders", "--count", "2"]),
+        setup.cluster.json(&["counter", "ids", "orders", "--count", "2"]),
         json!(["1", "2"])
     );
     let bucket = ["counter", "take", "api", "--capacity", "1", "--refill", "1", "--per", "1h"];
-    assert_eq!(stage.cluster.json(&bucket), json!({"left": 0}));
-    assert!(stage.refused(1, &bucket).contains("try again in"));
-    let version = stage.cluster.json(&[
+    assert_eq!(setup.cluster.json(&bucket), json!({"left": 0}));
+    assert!(setup.refused(1, &bucket).contains("try again in"));
+    let version = setup.cluster.json(&[
         "counter",
         "value",
         "set",
@@ -576,23 +576,23 @@ fn counters_calls_and_components() {
     ])["version"]
         .clone();
     assert_eq!(
-        stage.cluster.json(&["counter", "value", "get", "v"]),
+        setup.cluster.json(&["counter", "value", "get", "v"]),
         json!({"value": {"rate": 5}, "version": version})
     );
-    assert_eq!(stage.code(&["counter", "value", "set", "v", "x", "--version", "1"]), Some(4));
-    assert_eq!(stage.code(&["counter", "value", "rm", "v"]), Some(0));
+    assert_eq!(setup.code(&["counter", "value", "set", "v", "x", "--version", "1"]), Some(4));
+    assert_eq!(setup.code(&["counter", "value", "rm", "v"]), Some(0));
 
     // `call` works with any method of any recipe.
-    let called = stage.cluster.json(&["call", "counter", "add", r#"{"key":"c"}"#]);
+    let called = setup.cluster.json(&["call", "counter", "add", r#"{"key":"c"}"#]);
     assert_eq!(called["reply"], json!({"previous": 0, "value": 1}));
     assert_eq!(
-        stage.cluster.json(&["query", "counter", "get", r#"{"key":"c"}"#])["reply"],
+        setup.cluster.json(&["query", "counter", "get", r#"{"key":"c"}"#])["reply"],
         json!({"value": 1})
     );
 
     // The standard recipes are active. If the component of one is removed, its methods fail,
     // because nothing else implements them.
-    let listed = stage.cluster.json(&["recipe", "list"]);
+    let listed = setup.cluster.json(&["recipe", "list"]);
     let names: Vec<&str> = listed
         .as_array()
         .expect("rows")
@@ -603,7 +603,7 @@ fn counters_calls_and_components() {
         names,
         ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"]
     );
-    let described = stage.cluster.json(&["recipe", "describe", "lock"]);
+    let described = setup.cluster.json(&["recipe", "describe", "lock"]);
     assert_eq!(
         (&described["status"], &described["component"]["name"]),
         (&json!("active"), &json!("lock")),
@@ -615,54 +615,54 @@ fn counters_calls_and_components() {
             .is_some_and(|methods| methods.iter().any(|method| method["method"] == "acquire"))
     );
     let run = ["lock", "run", "a", "--", "true"];
-    assert_eq!(stage.code(&run), Some(0));
+    assert_eq!(setup.code(&run), Some(0));
     for (command, status, code) in [
         ("suspend", "suspended", 1),
         ("resume", "active", 0),
         ("deactivate", "inactive", 1),
         ("activate", "active", 0),
     ] {
-        assert_eq!(stage.cluster.json(&["recipe", command, "lock"])["status"], status);
-        assert_eq!(stage.code(&run), Some(code), "{command}");
+        assert_eq!(setup.cluster.json(&["recipe", command, "lock"])["status"], status);
+        assert_eq!(setup.code(&run), Some(code), "{command}");
     }
     // Another instance of the same component has its own locks.
     assert_eq!(
-        stage.cluster.json(&["recipe", "instance", "create", "team", "--of", "lock"])["status"],
+        setup.cluster.json(&["recipe", "instance", "create", "team", "--of", "lock"])["status"],
         "active"
     );
-    assert_eq!(stage.code(&["lock", "run", "a", "--instance", "team", "--", "true"]), Some(0));
-    assert_eq!(stage.code(&["recipe", "instance", "create", "team", "--of", "lock"]), Some(4));
-    assert_eq!(stage.code(&["recipe", "instance", "rm", "team"]), Some(0));
-    assert_eq!(stage.code(&["lock", "run", "a", "--instance", "team", "--", "true"]), Some(6));
+    assert_eq!(setup.code(&["lock", "run", "a", "--instance", "team", "--", "true"]), Some(0));
+    assert_eq!(setup.code(&["recipe", "instance", "create", "team", "--of", "lock"]), Some(4));
+    assert_eq!(setup.code(&["recipe", "instance", "rm", "team"]), Some(0));
+    assert_eq!(setup.code(&["lock", "run", "a", "--instance", "team", "--", "true"]), Some(6));
     // A component that isn't one of the standard recipes.
     let component = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm");
-    let installed = stage.cluster.json(&["recipe", "install", component]);
+    let installed = setup.cluster.json(&["recipe", "install", component]);
     assert_eq!(installed["name"], "basic");
-    assert_eq!(stage.cluster.json(&["recipe", "activate", "basic"])["status"], "active");
-    assert_eq!(stage.cluster.run(&["call", "basic", "echo", "hello"]).stdout, b"hello\n");
-    assert_eq!(stage.code(&["call", "basic", "bad"]), Some(1), "it traps");
+    assert_eq!(setup.cluster.json(&["recipe", "activate", "basic"])["status"], "active");
+    assert_eq!(setup.cluster.run(&["call", "basic", "echo", "hello"]).stdout, b"hello\n");
+    assert_eq!(setup.code(&["call", "basic", "bad"]), Some(1), "it traps");
     let hash = installed["component"].as_str().expect("a hash");
-    assert_eq!(stage.code(&["recipe", "uninstall", &hash[..10]]), Some(4), "it is in use");
-    assert_eq!(stage.code(&["recipe", "rollback", "basic"]), Some(4), "it has had no other");
-    assert_eq!(stage.code(&["recipe", "instance", "rm", "basic"]), Some(0));
-    assert_eq!(stage.code(&["recipe", "uninstall", &hash[..10]]), Some(0));
-    assert_eq!(stage.code(&["recipe", "activate", "basic"]), Some(6));
+    assert_eq!(setup.code(&["recipe", "uninstall", &hash[..10]]), Some(4), "it is in use");
+    assert_eq!(setup.code(&["recipe", "rollback", "basic"]), Some(4), "it has had no other");
+    assert_eq!(setup.code(&["recipe", "instance", "rm", "basic"]), Some(0));
+    assert_eq!(setup.code(&["recipe", "uninstall", &hash[..10]]), Some(0));
+    assert_eq!(setup.code(&["recipe", "activate", "basic"]), Some(6));
 }
 
 #[test]
 fn a_recording_says_what_an_upgrade_would_change() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    assert_eq!(stage.code(&["lock", "run", "a", "--", "true"]), Some(0));
-    assert_eq!(stage.code(&["counter", "add", "n", "5"]), Some(0));
-    let file = |name: &str| stage.file(name).display().to_string();
+    let setup = Setup::new(&["--nodes", "1"]);
+    assert_eq!(setup.code(&["lock", "run", "a", "--", "true"]), Some(0));
+    assert_eq!(setup.code(&["counter", "add", "n", "5"]), Some(0));
+    let file = |name: &str| setup.file(name).display().to_string();
     let component = |path: &str| format!("{}/../plugins/{path}", env!("CARGO_MANIFEST_DIR"));
     let log = file("log");
     let lock = component("recipes/lock/lock.wasm");
     let broken = component("sim/broken-lock/broken-lock.wasm");
-    let recording = stage.cluster.json(&["recipe", "record", &log]);
+    let recording = setup.cluster.json(&["recipe", "record", &log]);
     assert_eq!(recording["after"], "0", "the log has its beginning: {recording}");
-    assert!(stage.refused(4, &["recipe", "record", &log]).contains("--force"));
-    assert_eq!(stage.code(&["recipe", "record", &log, "--force"]), Some(0));
+    assert!(setup.refused(4, &["recipe", "record", &log]).contains("--force"));
+    assert_eq!(setup.code(&["recipe", "record", &log, "--force"]), Some(0));
 
     // These commands need no cluster.
     let replay = |arguments: &[&str]| {
@@ -696,12 +696,12 @@ fn a_recording_says_what_an_upgrade_would_change() {
     assert!(count("recorded") > 0 && count("against") > 0, "{found}");
     // The same result as text for people.
     let output =
-        stage.cluster.run(&["recipe", "replay", &log, "--against", &broken, "--instance", "lock"]);
+        setup.cluster.run(&["recipe", "replay", &log, "--against", &broken, "--instance", "lock"]);
     assert!(String::from_utf8_lossy(&output.stdout).contains("first entry that differs"));
 
     // Files that aren't recordings, and damaged recordings.
     let refused = |code: i32, arguments: &[&str], text: &str| {
-        let message = stage.refused(code, &[&["recipe", "replay"], arguments].concat());
+        let message = setup.refused(code, &[&["recipe", "replay"], arguments].concat());
         assert!(message.contains(text), "{arguments:?}: {message}");
     };
     refused(2, &[&log, "--against", &broken], "no instance broken-lock");
@@ -737,26 +737,26 @@ fn only_signed_components_are_installed_where_keys_are_trusted() {
 
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::trusting(&dir.path().join("data"), &["--nodes", "1"], &ours);
-    let stage = Stage { dir, cluster };
+    let setup = Setup { dir, cluster };
     let install = ["recipe", "install", &component];
-    assert!(stage.refused(2, &install).contains("is not signed"));
+    assert!(setup.refused(2, &install).contains("is not signed"));
     local(0, &["sign", &component, "--key", &file("theirs")]);
-    assert!(stage.refused(2, &install).contains("not in this node's recipes.trusted_keys"));
+    assert!(setup.refused(2, &install).contains("not in this node's recipes.trusted_keys"));
     assert_eq!(local(0, &["sign", &component, "--key", &file("ours")])["public_key"], ours);
-    assert_eq!(stage.cluster.json(&install)["name"], "basic");
+    assert_eq!(setup.cluster.json(&install)["name"], "basic");
     // The signature isn't valid for another component.
     let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/recipes/lock/lock.wasm");
     let signature = format!("{component}.sig");
     assert!(
-        stage
+        setup
             .refused(2, &["recipe", "install", lock, "--signature", &signature])
             .contains("not of this component")
     );
     assert!(
-        stage.refused(2, &["recipe", "install", lock, "--signature", lock]).contains("lock.wasm")
+        setup.refused(2, &["recipe", "install", lock, "--signature", lock]).contains("lock.wasm")
     );
     assert!(
-        stage
+        setup
             .refused(2, &["recipe", "install", lock, "--signature", &file("gone")])
             .contains("gone")
     );
@@ -764,9 +764,9 @@ fn only_signed_components_are_installed_where_keys_are_trusted() {
 
 #[test]
 fn bad_input_is_refused_by_name() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     let bad = |arguments: &[&str], text: &str| {
-        let message = stage.refused(2, arguments);
+        let message = setup.refused(2, arguments);
         assert!(message.contains(text), "{arguments:?}: {message}");
     };
 
@@ -788,11 +788,11 @@ fn bad_input_is_refused_by_name() {
     bad(&["call", "counter", "nothing"], "no such method");
     bad(&["call", "counter", "add", "{"], "not JSON");
     bad(&["call", "counter", "add", r#"{"key":"a","more":1}"#], "unknown argument `more`");
-    assert!(stage.refused(6, &["call", "nothing", "add"]).contains("no such recipe instance"));
-    assert!(stage.refused(6, &["recipe", "describe", "nothing"]).contains("nothing"));
+    assert!(setup.refused(6, &["call", "nothing", "add"]).contains("no such recipe instance"));
+    assert!(setup.refused(6, &["recipe", "describe", "nothing"]).contains("nothing"));
 
     bad(&["recipe", "uninstall", "xyz"], "no hash");
-    let not_one = stage.file("not.wasm");
+    let not_one = setup.file("not.wasm");
     let write = |bytes: &[u8]| {
         fs::File::create(&not_one).and_then(|mut file| file.write_all(bytes)).expect("writable")
     };
@@ -801,5 +801,5 @@ fn bad_input_is_refused_by_name() {
     bad(&["recipe", "install", &path(&not_one)], "component");
     write(&vec![0; 5 << 20]);
     bad(&["recipe", "install", &path(&not_one)], "limit 4194304");
-    assert_eq!(stage.code(&["recipe", "install", "/no/such/file"]), Some(1));
+    assert_eq!(setup.code(&["recipe", "install", "/no/such/file"]), Some(1));
 }

@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     serve::{BINARY, Serve},
-    support::PATIENCE,
+    support::TIMEOUT,
 };
 
 fn released(file: &str) -> PathBuf {
@@ -89,7 +89,7 @@ async fn znode(client: &Client, path: &str) -> Option<Value> {
 /// Returns a client that may read everything.
 async fn operator(data: &Path) -> Client {
     // Reads wait while the node compiles the recipes of the old state.
-    let patient = Client::builder().operation_timeout(PATIENCE).connect_timeout(PATIENCE);
+    let patient = Client::builder().operation_timeout(TIMEOUT).connect_timeout(TIMEOUT);
     patient.connect(&format!("unix:{}", data.join("admin.sock").display())).await.expect("connects")
 }
 

@@ -10,7 +10,7 @@ use quorate_client::Client;
 use quorate_proto::{CLIENT_FRAME_MAX_BYTES, PROTOCOL, frame, v1};
 use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet, time::timeout};
 
-use crate::{serve::Serve, support::PATIENCE};
+use crate::{serve::Serve, support::TIMEOUT};
 
 /// More connections than a node with 1,024 file descriptors can have.
 const IDLE: usize = 2_000;
@@ -25,7 +25,7 @@ fn one_node(dir: &tempfile::TempDir, limits: &str, flags: &[&str]) -> Serve {
 async fn write(client: &Client, count: usize, bytes: usize) {
     let data = Bytes::from(vec![7; bytes]);
     for _ in 0..count {
-        let written = timeout(PATIENCE, client.set("/kept", data.clone())).await;
+        let written = timeout(TIMEOUT, client.set("/kept", data.clone())).await;
         written.expect("a write takes no longer than usual").expect("it is accepted");
     }
 }
@@ -45,7 +45,7 @@ async fn idle_connections_leave_the_log_its_files() {
         let mut idle = Vec::new();
         for _ in 0..IDLE {
             // This fails if the node has closed the connection already.
-            idle.push(timeout(PATIENCE, TcpStream::connect(address)).await.expect("in time"));
+            idle.push(timeout(TIMEOUT, TcpStream::connect(address)).await.expect("in time"));
         }
         // Enough data that the log has to begin a new file.
         let count = if *address == node.client { 70 } else { 3 };
@@ -60,7 +60,7 @@ async fn idle_connections_leave_the_log_its_files() {
     );
 
     // The idle connections were closed, so other clients can connect.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while Client::connect(&format!("quorate://{}", node.client)).await.is_err() {
         assert!(Instant::now() < deadline, "no further client gets in");
     }
@@ -85,7 +85,7 @@ async fn half_sent(address: String) -> std::io::Result<TcpStream> {
 }
 
 #[tokio::test]
-async fn half_sent_frames_take_little_memory_and_keep_nobody_waiting() {
+async fn half_sent_frames_take_little_memory_and_delay_no_client() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut node = one_node(&dir, "true", &[]);
     let client = Client::connect(&format!("quorate://{}", node.client)).await.expect("connects");
@@ -98,7 +98,7 @@ async fn half_sent_frames_take_little_memory_and_keep_nobody_waiting() {
     (0..150).for_each(|_| drop(halves.spawn(half_sent(node.client.clone()))));
     let mut connections = Vec::new();
     let mut most = 0;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
 
     // Each frame is either sent except for its last byte, or its connection is closed in favour of
     // others. Some may have to wait until the end.

@@ -16,7 +16,7 @@ use std::{
 use quorate_seam::free_ports;
 use serde_json::Value;
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 const DOCS: &str =
@@ -95,14 +95,14 @@ impl Hosts {
         }
 
         // Retries for a while, because a person types more slowly than a node starts.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let output = command.output().expect("runs");
-            let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
+            let errors = String::from_utf8_lossy(&output.stderr).into_owned();
             if output.status.success() {
-                return String::from_utf8_lossy(&output.stdout).into_owned() + &complaint;
+                return String::from_utf8_lossy(&output.stdout).into_owned() + &errors;
             }
-            assert!(Instant::now() < deadline, "{line}: {complaint}\n{}", self.logs());
+            assert!(Instant::now() < deadline, "{line}: {errors}\n{}", self.logs());
             sleep(Duration::from_millis(100));
         }
     }
@@ -153,7 +153,7 @@ impl Hosts {
 
     /// Returns the host of the leader.
     fn leader(&mut self, host: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let members = self.members(host);
             let leader =
@@ -161,7 +161,7 @@ impl Hosts {
             if let Some(host) = self.nodes.keys().find(|host| Some(self.peer(host)) == leader) {
                 return host.clone();
             }
-            assert!(Instant::now() < deadline, "nobody leads\n{}", self.logs());
+            assert!(Instant::now() < deadline, "there is no leader\n{}", self.logs());
             sleep(Duration::from_millis(100));
         }
     }
@@ -237,7 +237,7 @@ fn a_cluster_of_three_is_restored_and_moved_as_the_documentation_says() {
 
     hosts.stop("db3");
     hosts.follow("Move a node to another address");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while hosts.members("db1").iter().map(|(peer, _)| peer.clone()).collect::<Vec<_>>()
         != voters(&hosts, ["db1", "db2", "db4"])
     {

@@ -233,7 +233,7 @@ async fn locks_are_listed_with_their_hosts_however_many_wait() {
     );
 
     let client = Client::connect(&cluster.endpoints).await.expect("connects");
-    let guard = client.lock("busy").acquire().await.expect("nobody has it");
+    let guard = client.lock("busy").acquire().await.expect("it is free");
     let now = |key: &str| cluster.run(&["lock", "run", key, "--timeout", "0s", "--", "true"]);
     assert_eq!((now("free").status.code(), now("busy").status.code()), (Some(0), Some(1)));
     assert!(stderr(&now("busy")).contains("busy: not available now"));
@@ -259,7 +259,7 @@ async fn locks_are_listed_with_their_hosts_however_many_wait() {
 }
 
 #[test]
-fn nobody_elses_control_characters_reach_the_terminal() {
+fn control_characters_of_other_clients_do_not_reach_the_terminal() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], true);
     let meta = "\u{1b}]0;owned\u{7}\u{1b}[31mred";

@@ -1,7 +1,8 @@
 //! Tests commands that no other test needs, each as a process against a real cluster, and the
 //! prompt of `dev`.
 //!
-//! Not here: commands with their own tests (`basics.rs`, `recipes_cli.rs`, `cert.rs`, `migrate.rs`).
+//! Not here: commands with their own tests (`basics.rs`, `recipes_cli.rs`, `cert.rs`,
+//! `migrate.rs`).
 
 use std::{
     fs,
@@ -19,9 +20,9 @@ use crate::{
 };
 
 /// A process that is killed when the test ends for any reason.
-struct Ends(Child);
+struct KilledOnDrop(Child);
 
-impl Drop for Ends {
+impl Drop for KilledOnDrop {
     fn drop(&mut self) {
         // It may have exited already.
         let _ = self.0.kill();
@@ -30,7 +31,7 @@ impl Drop for Ends {
 }
 
 #[test]
-fn verbs_say_what_is_there() {
+fn commands_show_the_current_state() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     let table = [
@@ -55,10 +56,10 @@ fn verbs_say_what_is_there() {
     for (line, expected) in table {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>());
         let output_text = String::from_utf8_lossy(&output.stdout);
-        let complaint = String::from_utf8_lossy(&output.stderr);
+        let errors = String::from_utf8_lossy(&output.stderr);
         assert!(
             output.status.success() && output_text == expected,
-            "{line}: {output_text}{complaint}"
+            "{line}: {output_text}{errors}"
         );
     }
 
@@ -94,8 +95,9 @@ fn sessions_are_listed_and_ended() {
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     let mut owner = Command::new(BINARY);
     owner.args(["--endpoints", &cluster.endpoints, "create", "/here", "--ephemeral"]);
-    let mut owner =
-        Ends(owner.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts"));
+    let mut owner = KilledOnDrop(
+        owner.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts"),
+    );
     let mut line = String::new();
     BufReader::new(owner.0.stdout.take().expect("piped")).read_line(&mut line).expect("a line");
     assert_eq!(line, "/here\n");
@@ -113,14 +115,14 @@ fn sessions_are_listed_and_ended() {
         Some(6),
         "its ephemeral goes with it"
     );
-    assert_eq!(owner.0.wait().expect("ours").code(), Some(1), "its owner is told");
+    assert_eq!(owner.0.wait().expect("ours").code(), Some(1), "its owner is notified");
     let mut message = String::new();
     owner.0.stderr.take().expect("piped").read_to_string(&mut message).expect("text");
     assert!(message.contains("the session was lost"), "{message}");
 }
 
 #[test]
-fn members_come_vote_and_go_by_command() {
+fn members_are_added_promoted_and_removed_by_command() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &[], false);
     let leader = cluster.leader();
@@ -145,7 +147,7 @@ fn members_come_vote_and_go_by_command() {
     assert!(token["token"].as_str().is_some_and(|token| token.len() == 32), "{token}");
 
     // Two more nodes with empty directories, which don't know of any cluster.
-    let (nodes, peers): (Vec<Ends>, Vec<String>) =
+    let (nodes, peers): (Vec<KilledOnDrop>, Vec<String>) =
         ["fourth", "fifth"].iter().map(|name| empty(&dir.path().join(name))).unzip();
     let member = |peer: &str| {
         let all = cluster.json(&["member", "ls"]);
@@ -181,13 +183,13 @@ fn members_come_vote_and_go_by_command() {
 }
 
 /// Starts an empty node that waits to be added, and returns its peer address.
-fn empty(data: &Path) -> (Ends, String) {
+fn empty(data: &Path) -> (KilledOnDrop, String) {
     let ports = quorate_seam::free_ports(3).expect("free ports");
     let [client, peer, http] = [0, 1, 2].map(|at| format!("127.0.0.1:{}", ports[at]));
     let mut command = Command::new(BINARY);
     command.args(["serve", "--listen", &client, "--peer-listen", &peer, "--http-listen", &http]);
     command.args(["--zookeeper-listen", "", "--data"]).arg(data).stderr(Stdio::null());
-    (Ends(command.spawn().expect("a node starts")), peer)
+    (KilledOnDrop(command.spawn().expect("a node starts")), peer)
 }
 
 #[test]
@@ -237,7 +239,7 @@ fn number(text: &Value) -> u64 {
 
 /// `dev` on a terminal, which `script` (of util-linux) provides.
 struct Terminal {
-    process: Ends,
+    process: KilledOnDrop,
     output: Arc<Mutex<String>>,
 }
 
@@ -262,24 +264,24 @@ impl Terminal {
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = out.read(&mut bytes) {
-                *received.lock().expect("nobody panics with it") +=
+                *received.lock().expect("not poisoned") +=
                     &String::from_utf8_lossy(&bytes[..count]);
             }
         });
 
-        let terminal = Self { process: Ends(child), output };
+        let terminal = Self { process: KilledOnDrop(child), output };
         terminal.until(PROMPT);
         terminal
     }
 
     fn output(&self) -> String {
-        self.output.lock().expect("nobody panics with it").clone()
+        self.output.lock().expect("not poisoned").clone()
     }
 
     /// Waits for these words. Returns all output up to them, and removes it.
     fn until(&self, text: &str) -> String {
         wait(text, || self.output().contains(text));
-        let mut output = self.output.lock().expect("nobody panics with it");
+        let mut output = self.output.lock().expect("not poisoned");
         let end = output.find(text).expect("seen") + text.len();
         output.drain(..end).collect()
     }
@@ -293,7 +295,7 @@ impl Terminal {
 }
 
 #[test]
-fn the_prompt_of_dev_kills_pauses_and_brings_back() {
+fn the_prompt_of_dev_kills_pauses_and_restarts_nodes() {
     let dir = tempfile::tempdir().expect("a folder");
     let mut terminal = Terminal::start(dir.path());
     let layout: Value =

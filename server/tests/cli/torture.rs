@@ -51,7 +51,7 @@ async fn kill_9_loses_nothing_acknowledged_and_doubles_nothing() {
 
 /// An operator stops the leader to which a client is connected. The client gets no errors.
 #[tokio::test]
-async fn a_leader_that_drains_takes_no_session_and_no_write_along() {
+async fn a_leader_that_drains_loses_no_session_and_no_write() {
     let _alone = ONE_AT_A_TIME.lock().await;
     let dir = tempfile::tempdir().expect("a directory");
     let quorate = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));

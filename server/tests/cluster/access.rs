@@ -52,7 +52,7 @@ async fn every_call_that_administrates_is_refused_without_a_permission() {
         for method in &service.method {
             let path = format!("/quorate.v1.{}/{}", service.name(), method.name());
             let mut client = Grpc::new(channel.clone());
-            client.ready().await.expect("the connection goes on");
+            client.ready().await.expect("the connection stays open");
             let uri = path.parse().expect("a path");
             let answer =
                 client.unary(tonic::Request::new(()), uri, ProstCodec::<(), ()>::default()).await;

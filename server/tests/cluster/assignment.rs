@@ -22,7 +22,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 fn with_recipes(options: &mut NodeOptions) {
     options.standard_recipes = true;
@@ -35,7 +35,7 @@ async fn cluster(nodes: usize) -> LocalCluster {
 }
 
 async fn client(cluster: &LocalCluster) -> Client {
-    let client = Client::builder().operation_timeout(PATIENCE).timeout(Duration::from_secs(20));
+    let client = Client::builder().operation_timeout(TIMEOUT).timeout(Duration::from_secs(20));
     client.connect(&cluster.target()).await.expect("a session")
 }
 
@@ -99,14 +99,14 @@ async fn settled(table: &mut Table, members: usize) -> BTreeMap<String, usize> {
                 == state.resource("r").expect("there").settings.partitions as usize
     };
 
-    if timeout(PATIENCE, table.wait_for(whole)).await.is_err() {
+    if timeout(TIMEOUT, table.wait_for(whole)).await.is_err() {
         panic!("it does not settle with {members} members: {:?}", count(&table.now()));
     }
     count(&table.now())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_plans_and_members_share_the_partitions_whoever_is_lost() {
+async fn the_leader_plans_and_members_share_the_partitions_after_any_loss() {
     let mut cluster = cluster(3).await;
     let ann = client(&cluster).await;
     let group = ann.assignment("g");
@@ -157,7 +157,7 @@ async fn the_leader_plans_and_members_share_the_partitions_whoever_is_lost() {
         .expect("it serves")
         .reader
         .clone();
-    let view = view.view(Instant::now() + PATIENCE).await.expect("a view");
+    let view = view.view(Instant::now() + TIMEOUT).await.expect("a view");
     let count = partitions::groups(&view).pop().expect("a group");
     assert_eq!(
         (count.members, count.partitions, count.unowned, count.moving),
@@ -191,7 +191,7 @@ async fn what_a_former_owner_does_is_refused() {
     group.pin("r", 0, Some("b")).await.expect("pinned");
     let release = first.next().await.expect("asked").expect("open");
     assert_eq!((release.kind, release.epoch), (OrderKind::Release, acquired.epoch));
-    assert!(first.confirm(&release).await.expect("told"));
+    assert!(first.confirm(&release).await.expect("answers"));
     let order = second.next().await.expect("asked").expect("open");
     assert_eq!((order.kind, order.partition), (OrderKind::Acquire, 0));
     assert!(order.epoch > acquired.epoch);
@@ -247,7 +247,7 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
 
     let last = members.last().expect("many").guard().token().0;
     let newest = |state: &TableState| epochs(state).into_iter().all(|epoch| epoch >= last);
-    timeout(PATIENCE, table.wait_for(newest))
+    timeout(TIMEOUT, table.wait_for(newest))
         .await
         .expect("it shows the last change")
         .expect("open");
@@ -261,7 +261,7 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
 /// upgraded.
 async fn cluster_with_released_recipe() -> LocalCluster {
     let cluster = LocalCluster::start(1).await.expect("a node");
-    let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
+    let admin = Admin::new(&cluster.target()).expect("well formed").timeout(TIMEOUT);
     let plugin = admin
         .install(&include_bytes!("../released/05db317/assignment.wasm")[..])
         .await
@@ -275,7 +275,7 @@ async fn cluster_with_released_recipe() -> LocalCluster {
 
 async fn until_all_are_led(table: &Table) {
     let is_led = |state: &TableState| !epochs(state).contains(&0);
-    timeout(PATIENCE, table.clone().wait_for(is_led)).await.expect("it is planned").expect("open");
+    timeout(TIMEOUT, table.clone().wait_for(is_led)).await.expect("it is planned").expect("open");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -389,12 +389,12 @@ async fn a_large_group_is_deleted_and_its_name_used_again() {
 async fn groups_are_counted_when_grants_are_required() {
     let cluster = cluster(1).await;
     client(&cluster).await.assignment("g").create("r", &settings(4, 1)).await.expect("created");
-    let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
+    let admin = Admin::new(&cluster.target()).expect("well formed").timeout(TIMEOUT);
     admin.require_grants(true).await.expect("an administrator");
 
     let reader =
         cluster.node(0).expect("it runs").context().active().expect("it serves").reader.clone();
-    let view = reader.view(Instant::now() + PATIENCE).await.expect("a view");
+    let view = reader.view(Instant::now() + TIMEOUT).await.expect("a view");
     let count = partitions::group(&view, "assignment", "g").expect("the planner sees the group");
     assert_eq!(count.unowned, 4);
     assert_eq!(partitions::groups(&view), [count]);
@@ -411,12 +411,12 @@ async fn a_lost_member_gets_no_unread_orders() {
     let group = client.assignment("g");
     group.create("r", &settings(8, 1)).await.expect("created");
     let member = group.member("a").join().await.expect("joins");
-    timeout(PATIENCE, member.next())
+    timeout(TIMEOUT, member.next())
         .await
         .expect("in time")
         .expect("a member")
         .expect("the first of eight orders");
     client.close().await;
-    timeout(PATIENCE, member.guard().lost()).await.expect("lost with the session");
+    timeout(TIMEOUT, member.guard().lost()).await.expect("lost with the session");
     assert_eq!(member.next().await.expect_err("no further order").code(), Code::SessionExpired);
 }

@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     frames::{Raw, TRANSPORTS, Transport, address, frame, hello, opening, set},
-    support::PATIENCE,
+    support::TIMEOUT,
 };
 
 async fn alive(cluster: &LocalCluster) {
@@ -139,18 +139,21 @@ async fn wrong_frames(transport: Transport) {
             secret: Bytes::from_static(&[8; 32]),
         });
         let mut raw = Raw::open_by(transport, &at, frame(hello(attach))).await;
-        assert!(raw.next().await.and_then(|frame| frame.welcome).is_some(), "the session lives on");
+        assert!(
+            raw.next().await.and_then(|frame| frame.welcome).is_some(),
+            "the session continues"
+        );
         raw.frames.send(broken).await.expect("is sent");
         assert_eq!(raw.goodbye().await, Code::MarshallingError);
     }
 
     // An attempt with another secret doesn't get the session, and its owner isn't disturbed.
-    let thief = v1::hello::Kind::Attach(v1::AttachSession {
+    let impostor = v1::hello::Kind::Attach(v1::AttachSession {
         session: welcome.session,
         secret: Bytes::from_static(&[9; 32]),
     });
     assert_eq!(
-        Raw::open_by(transport, &at, frame(hello(thief))).await.goodbye().await,
+        Raw::open_by(transport, &at, frame(hello(impostor))).await.goodbye().await,
         Code::AuthFailed
     );
     alive(&cluster).await;
@@ -193,7 +196,7 @@ async fn garbage_and_silence_on_the_socket_are_closed() {
     for socket in [&mut garbage, &mut silent, &mut dripping, &mut half_a_frame] {
         let mut rest = Vec::new();
         // It doesn't matter whether the connection was closed or reset, but it must end in time.
-        let _ = timeout(PATIENCE, socket.read_to_end(&mut rest)).await.expect("is closed in time");
+        let _ = timeout(TIMEOUT, socket.read_to_end(&mut rest)).await.expect("is closed in time");
     }
     alive(&cluster).await;
 }
@@ -229,7 +232,7 @@ fn configured(options: &mut quorate_server::node::NodeOptions) {
 }
 
 #[tokio::test]
-async fn limits_connections_refuses_those_beyond_it_and_takes_the_next_when_one_has_gone() {
+async fn limits_connections_refuses_further_ones_until_one_is_closed() {
     let cluster = LocalCluster::start_with(1, configured).await.expect("starts");
     let at = address(&cluster);
     let first = || frame(hello(v1::hello::Kind::Sessionless(true)));
@@ -264,7 +267,7 @@ async fn limits_connections_refuses_those_beyond_it_and_takes_the_next_when_one_
         }
     };
 
-    timeout(PATIENCE, again).await.expect("there is room again");
+    timeout(TIMEOUT, again).await.expect("a connection is accepted again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -339,7 +342,7 @@ fn check_frame(
         assert_eq!(reply.error, 0);
         assert!(
             shown_zxid(reply) <= *newest_event,
-            "a reply shows {}, events were told up to {newest_event}",
+            "a reply shows {}, events were sent up to {newest_event}",
             shown_zxid(reply)
         );
     }
@@ -392,7 +395,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
                     .await
                     .expect("is sent");
             }
-            let frame = writer.next().await.expect("goes on");
+            let frame = writer.next().await.expect("continues");
             answered += check_frame(&frame, &mut newest_event, |reply| reply.zxid) as u64;
         }
 
@@ -413,7 +416,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
                 .expect("is sent");
             let mut replies = 0;
             while replies == 0 {
-                let frame = reader.next().await.expect("goes on");
+                let frame = reader.next().await.expect("continues");
                 changes += frame
                     .events
                     .iter()
@@ -434,13 +437,13 @@ async fn events_leave_before_replies_that_show_their_zxid() {
         newest_event
     };
     let (written, read) = tokio::join!(writing, reading);
-    assert_eq!(written, read, "both were told of the last change");
+    assert_eq!(written, read, "both have received the last change");
 }
 
 /// A connection isn't read any more when too many answers are waiting to be sent, and continues
 /// after that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_asks_faster_than_it_reads_is_answered_in_full() {
+async fn a_client_that_sends_faster_than_it_reads_gets_all_answers() {
     const ASKED: u64 = 200;
     let cluster = LocalCluster::start(1).await.expect("starts");
     let client = Client::connect(&cluster.target()).await.expect("connects");
@@ -479,7 +482,7 @@ async fn who_asks_faster_than_it_reads_is_answered_in_full() {
 
         let mut answered = std::collections::BTreeSet::new();
         while answered.len() < ASKED as usize {
-            let frame = raw.next().await.expect("goes on");
+            let frame = raw.next().await.expect("continues");
             answered.extend(
                 frame.replies.iter().filter(|reply| reply.error == 0).map(|reply| reply.xid),
             );

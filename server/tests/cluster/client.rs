@@ -71,7 +71,7 @@ async fn every_call_does_what_it_says() {
             && matches!(outcome.steps[..], [StepReply::Created { .. }, StepReply::Deleted])
     );
 
-    let identities = client.who_am_i().await.expect("is told");
+    let identities = client.who_am_i().await.expect("answers");
     assert!(
         identities
             .iter()
@@ -119,7 +119,7 @@ async fn a_namespace_is_a_tree_of_its_own() {
         "/n-0000000000"
     );
 
-    match watch.next().await.expect("goes on").expect("no error") {
+    match watch.next().await.expect("continues").expect("no error") {
         WatchItem::Event { event, value: Some((data, _)) } => {
             assert_eq!(
                 (event.path.as_str(), event.kind, data.as_deref()),

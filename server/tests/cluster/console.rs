@@ -16,7 +16,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::{PATIENCE, eventually};
+use crate::support::{TIMEOUT, eventually};
 
 /// An answer of the HTTP port.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ async fn send(
         std::io::Result::Ok(())
     };
 
-    timeout(PATIENCE, read).await.with_context(|| format!("{request}: no answer"))??;
+    timeout(TIMEOUT, read).await.with_context(|| format!("{request}: no answer"))??;
     let answer = String::from_utf8(answer)?;
     let (head, body) = answer
         .split_once("\r\n\r\n")
@@ -419,7 +419,7 @@ async fn lists_are_read_by_pages_and_changes_as_they_happen() -> Result<()> {
         |text: &[u8], part: &str| text.windows(part.len()).any(|found| found == part.as_bytes());
     while !contains(&text, "\"path\":\"/p/z\"") {
         ensure!(
-            timeout(PATIENCE, socket.read_buf(&mut text)).await?? > 0,
+            timeout(TIMEOUT, socket.read_buf(&mut text)).await?? > 0,
             "the stream has ended: {text:?}"
         );
         if !has_changed && contains(&text, "event: ready") {

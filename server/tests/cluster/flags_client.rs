@@ -20,7 +20,7 @@ use quorate_server::testing::LocalCluster;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::support::{PATIENCE, until};
+use crate::support::{TIMEOUT, until};
 
 /// Returns a document with a switch, and a text that depends on the plan.
 fn document(on: bool, text: &str) -> String {
@@ -54,7 +54,7 @@ fn open(client: &Client, cache: &Path) -> Flags {
 }
 
 async fn next<T>(stream: &mut (impl futures::Stream<Item = T> + Unpin)) -> T {
-    timeout(PATIENCE, stream.next()).await.expect("in time").expect("goes on")
+    timeout(TIMEOUT, stream.next()).await.expect("in time").expect("continues")
 }
 
 /// Returns the files of the cache, except one that is being written.
@@ -74,7 +74,7 @@ async fn changes_arrive_by_name_and_a_snapshot_stays() {
     let flags =
         client.flags("app").context(context).defaults(defaults.to_string()).open().expect("a name");
     assert_eq!(flags.integer("new", 0), 7, "the app's own document counts at once");
-    assert!(flags.wait_until_live(PATIENCE).await);
+    assert!(flags.wait_until_live(TIMEOUT).await);
     assert_eq!(flags.string("title", ""), "hello for pros");
     assert_eq!(flags.integer("new", 0), 7, "and for what the cluster doesn't have yet");
 
@@ -105,7 +105,7 @@ async fn changes_arrive_by_name_and_a_snapshot_stays() {
     assert_eq!(next(&mut changes).await, ["title"]);
     drop((flags, screen));
     assert_eq!(
-        timeout(PATIENCE, changes.next()).await.expect("in time"),
+        timeout(TIMEOUT, changes.next()).await.expect("in time"),
         None,
         "it ends with its flags"
     );
@@ -120,7 +120,7 @@ async fn an_app_starts_from_its_cache_and_catches_up() {
     let client = device(&target);
     let flags = open(&client, &cache);
     assert!(!flags.bool("checkout", false), "nothing is known yet");
-    assert!(flags.wait_until_live(PATIENCE).await);
+    assert!(flags.wait_until_live(TIMEOUT).await);
     until("the cache is written", async || cached_files(&cache).len() == 1).await;
 
     // The app pauses in the background, and the flags change in the meantime.
@@ -138,10 +138,10 @@ async fn an_app_starts_from_its_cache_and_catches_up() {
     let flags = open(&client, &cache);
     let title = flags.snapshot().resolve("title", Kind::String, None);
     assert_eq!((title.value, title.source), (Some(json!("two")), Source::Cache));
-    assert!(title.age.is_some_and(|age| age < PATIENCE));
+    assert!(title.age.is_some_and(|age| age < TIMEOUT));
     until("it says why", async || flags.status().problem.contains("not connected")).await;
     cluster.restart(0).await.expect("starts again");
-    assert!(flags.wait_until_live(PATIENCE).await, "{:?}", flags.status());
+    assert!(flags.wait_until_live(TIMEOUT).await, "{:?}", flags.status());
     assert_eq!(flags.string("title", ""), "two");
 
     // Another user of the same device has a separate cache.
@@ -154,13 +154,13 @@ async fn an_app_starts_from_its_cache_and_catches_up() {
 }
 
 #[tokio::test]
-async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
+async fn a_cache_that_cannot_be_used_is_reported_and_the_app_continues() {
     let (cluster, _publisher) = cluster_with(&document(true, "one")).await;
     let folder = tempfile::tempdir().expect("a folder");
     let target = cluster.target();
     let cache = folder.path();
     let client = device(&target);
-    assert!(open(&client, cache).wait_until_live(PATIENCE).await);
+    assert!(open(&client, cache).wait_until_live(TIMEOUT).await);
     until("the cache is written", async || cached_files(cache).len() == 1).await;
     let file = cached_files(cache).remove(0);
     let good = fs::read(&file).expect("a file");
@@ -207,7 +207,7 @@ async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
     let flags = open(&client, cache);
     assert_eq!(flags.status().source, Source::Cache);
     client.resume();
-    assert!(flags.wait_until_live(PATIENCE).await);
+    assert!(flags.wait_until_live(TIMEOUT).await);
     let replaced = || {
         cached_files(cache) == [file.clone()]
             && fs::read(&file).is_ok_and(|now| now.len() == good.len())
@@ -216,7 +216,7 @@ async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
 
     // The cache can't be written, or its folder is a file.
     let flags = open(&client, &file);
-    assert!(flags.wait_until_live(PATIENCE).await);
+    assert!(flags.wait_until_live(TIMEOUT).await);
     until("it is reported", async || flags.status().problem.contains("can't be cached")).await;
     assert!(flags.bool("checkout", false));
 }
@@ -239,14 +239,14 @@ async fn a_revoked_token_stops_updates_but_not_the_app() {
             }
         }
     };
-    let secret = timeout(PATIENCE, creating).await.expect("in time");
+    let secret = timeout(TIMEOUT, creating).await.expect("in time");
     let client = Client::builder()
         .sessionless()
         .token(&secret)
         .connect_lazy(&cluster.target())
         .expect("connects");
     let flags = client.flags("app").open().expect("a name");
-    assert!(flags.wait_until_live(PATIENCE).await);
+    assert!(flags.wait_until_live(TIMEOUT).await);
 
     admin.revoke_token("phone").await.expect("revokes");
     until("it is reported", async || flags.status().problem.contains("not updated")).await;

@@ -37,7 +37,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::support::{PATIENCE, eventually};
+use crate::support::{TIMEOUT, eventually};
 
 const EMPTY: &str = r#"{"flags":{}}"#;
 
@@ -104,7 +104,7 @@ async fn sync(
     let message = SyncFlagsRequest { provider_id: "test".into(), selector: selector.into() };
     let request = request(message, secret)?;
     let opened =
-        timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).sync_flags(request)).await?;
+        timeout(TIMEOUT, FlagSyncServiceClient::new(channel.clone()).sync_flags(request)).await?;
     Ok(opened?.into_inner())
 }
 
@@ -112,20 +112,20 @@ async fn fetch(channel: &Channel, selector: &str, secret: Option<&str>) -> Resul
     let message = FetchAllFlagsRequest { provider_id: String::new(), selector: selector.into() };
     let request = request(message, secret).expect("well-formed");
     let fetched =
-        timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).fetch_all_flags(request))
+        timeout(TIMEOUT, FlagSyncServiceClient::new(channel.clone()).fetch_all_flags(request))
             .await;
     Ok(fetched.expect("in time")?.into_inner().flag_configuration)
 }
 
 async fn next(stream: &mut Streaming<SyncFlagsResponse>) -> Result<String> {
-    let message = timeout(PATIENCE, stream.message()).await.context("no document in time")??;
+    let message = timeout(TIMEOUT, stream.message()).await.context("no document in time")??;
     Ok(message.context("the stream ended")?.flag_configuration)
 }
 
 /// Waits until a stream ends, and returns why.
 async fn ended(stream: &mut Streaming<SyncFlagsResponse>) -> Result<Status> {
-    let last = timeout(PATIENCE, stream.message()).await.context("still open")?;
-    last.err().context("the stream ended without an error, or goes on")
+    let last = timeout(TIMEOUT, stream.message()).await.context("still open")?;
+    last.err().context("the stream ended without an error, or continues")
 }
 
 async fn token(
@@ -176,7 +176,7 @@ async fn a_stream_sends_the_current_document_and_each_valid_change() -> Result<(
     // The node begins to drain.
     cluster.node(0)?.context().closing().cancel();
     for stream in [&mut early, &mut second, &mut waits] {
-        while let Ok(Some(_)) = timeout(PATIENCE, stream.message()).await.context("still open")? {}
+        while let Ok(Some(_)) = timeout(TIMEOUT, stream.message()).await.context("still open")? {}
     }
     Ok(())
 }
@@ -360,7 +360,7 @@ async fn send(
     let mut socket = TcpStream::connect(address).await?;
     socket.write_all(format!("{text}\r\n{body}").as_bytes()).await?;
     let mut answer = String::new();
-    timeout(PATIENCE, socket.read_to_string(&mut answer)).await??;
+    timeout(TIMEOUT, socket.read_to_string(&mut answer)).await??;
     let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP")?;
     let status = head.split(' ').nth(1).context("no status")?.parse()?;
     Ok(Answer { status, head: head.to_owned(), body: body.to_owned() })

@@ -35,7 +35,7 @@ use tonic::{client::Grpc, transport::Endpoint};
 use tonic_prost::ProstCodec;
 
 use crate::support::{
-    PATIENCE, eventually, raw,
+    TIMEOUT, eventually, raw,
     raw::{Raw, create},
 };
 
@@ -359,7 +359,7 @@ async fn every_administrative_call_needs_its_grant() -> Result<()> {
                 }
 
                 let answer = client.unary(request, call.parse()?, ProstCodec::<(), ()>::default());
-                let answer = timeout(PATIENCE, answer).await?;
+                let answer = timeout(TIMEOUT, answer).await?;
                 let refused =
                     answer.is_err_and(|status| status.code() == tonic::Code::PermissionDenied);
                 assert_eq!(refused, expected, "{call} with {secret:?}");
@@ -583,7 +583,7 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
         }
 
         // An interrupted connection may keep the old node's directory locked for a moment.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while let Err(error) = cluster.restart(stopped).await {
             ensure!(Instant::now() < deadline, "{error}");
             sleep(Duration::from_millis(20)).await;

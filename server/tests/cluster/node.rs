@@ -30,7 +30,7 @@ async fn cluster_serves_and_survives_its_leader() {
 }
 
 #[tokio::test]
-async fn watch_survives_the_node_it_is_on_and_tells_everything_once() {
+async fn watch_survives_the_node_it_is_on_and_reports_everything_once() {
     let mut cluster = LocalCluster::start(3).await.expect("starts");
     let writer = Client::connect(&cluster.target()).await.expect("connects");
     writer.create("/w", "").await.expect("creates");
@@ -52,8 +52,8 @@ async fn watch_survives_the_node_it_is_on_and_tells_everything_once() {
     for n in 0..30 {
         let item = tokio::time::timeout(Duration::from_secs(30), watch.next())
             .await
-            .expect("is told in time");
-        let WatchItem::Event { event, .. } = item.expect("goes on").expect("no error") else {
+            .expect("is notified in time");
+        let WatchItem::Event { event, .. } = item.expect("continues").expect("no error") else {
             panic!("a resync")
         };
         assert_eq!((event.kind, event.path), (EventKind::Created, format!("/w/{n:02}")));
@@ -79,7 +79,7 @@ async fn ephemeral_goes_with_its_session_and_not_before() {
     assert_eq!(owner.state(), State::Connected);
     drop(owner);
     let item = tokio::time::timeout(Duration::from_secs(30), watch.next()).await.expect("expires");
-    let WatchItem::Event { event, .. } = item.expect("goes on").expect("no error") else {
+    let WatchItem::Event { event, .. } = item.expect("continues").expect("no error") else {
         panic!("a resync")
     };
     assert_eq!(event.kind, EventKind::Deleted);
@@ -112,9 +112,9 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
     holder.create("/kept", "").await.expect("creates");
     holder.create("/mine", "").ephemeral().await.expect("creates");
     let mut watch = holder.watch("/").recursive().await.expect("is armed");
-    let looker =
+    let watcher =
         Client::builder().sessionless().connect(&cluster.target()).await.expect("connects");
-    let mut looking = looker.watch("/").recursive().await.expect("is armed");
+    let mut looking = watcher.watch("/").recursive().await.expect("is armed");
     let backup = tempfile::tempdir().expect("a directory");
     let file = backup.path().join("backup.qs");
     let active = cluster.node(0).expect("runs").context().active().expect("active");
@@ -135,7 +135,7 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
 
     let lost = async {
         loop {
-            let state = futures::StreamExt::next(&mut states).await.expect("goes on");
+            let state = futures::StreamExt::next(&mut states).await.expect("continues");
             assert_ne!(state, State::Closed, "a restore is no reason to give up");
             if state == State::Lost {
                 return;
@@ -143,11 +143,11 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
         }
     };
 
-    tokio::time::timeout(Duration::from_secs(60), lost).await.expect("hears of it in time");
+    tokio::time::timeout(Duration::from_secs(60), lost).await.expect("is notified in time");
     for watch in [&mut watch, &mut looking] {
         let resync = async {
             loop {
-                match watch.next().await.expect("goes on").expect("no error") {
+                match watch.next().await.expect("continues").expect("no error") {
                     // The watch had already received this event before.
                     WatchItem::Event { event, .. } => assert!(event.zxid <= after),
                     WatchItem::Resync { zxid } => return zxid,
@@ -156,23 +156,23 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
         };
         let zxid = tokio::time::timeout(Duration::from_secs(60), resync)
             .await
-            .expect("hears of it in time");
+            .expect("is notified in time");
         assert!(zxid > after, "above everything that was ever seen");
     }
 
-    let created = holder.create("/new", "").await.expect("a new session goes on");
+    let created = holder.create("/new", "").await.expect("a new session works");
     assert!(created.stat.czxid > after && holder.session_id() != first);
     assert!(holder.exists("/kept").await.expect("reads").is_some());
     assert!(holder.exists("/mine").await.expect("reads").is_none(), "it ended with its session");
     assert!(holder.exists("/after-the-backup").await.expect("reads").is_none());
 
     holder.close().await;
-    looker.close().await;
+    watcher.close().await;
 }
 
 /// grpcurl needs the names of the services and their descriptors.
 #[tokio::test]
-async fn reflection_tells_services_and_their_descriptors() {
+async fn reflection_lists_services_and_their_descriptors() {
     use tonic_reflection::pb::v1::{
         ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
         server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,

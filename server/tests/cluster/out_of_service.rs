@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::support::{PATIENCE, eventually};
+use crate::support::{TIMEOUT, eventually};
 
 /// Sends bytes to a port, and returns everything that arrives until the connection is closed.
 async fn send(address: &str, bytes: &[u8]) -> Vec<u8> {
@@ -27,7 +27,7 @@ async fn send(address: &str, bytes: &[u8]) -> Vec<u8> {
     stream.write_all(bytes).await.expect("it reads");
     let mut answer = Vec::new();
     // The connection may also be reset.
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut answer)).await.expect("it is closed");
+    let _ = timeout(TIMEOUT, stream.read_to_end(&mut answer)).await.expect("it is closed");
     answer
 }
 
@@ -80,7 +80,7 @@ async fn a_node_without_a_quorum_says_so_everywhere_and_keeps_no_client_waiting(
 
     cluster.restart(others[0]).await.expect("starts again");
     ask_until(&address, "srvr", |answer| answer.contains("Mode: ")).await;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !admin.status().await.expect("answers").healthy {
         assert!(Instant::now() < deadline, "it is back in service");
     }
@@ -124,7 +124,7 @@ async fn a_starting_node_is_alive_but_not_ready() {
     );
 
     // If the client only knows this node, it gets an error. If it knows another one, it uses that.
-    let error = admin.sessions(SessionId(0), 0).await.expect_err("it serves nobody");
+    let error = admin.sessions(SessionId(0), 0).await.expect_err("it serves no client");
     assert!(error.code() == Code::Behind && error.detail().contains("is starting"), "{error}");
     let other = tempfile::tempdir().expect("a folder");
     let options_of_other =

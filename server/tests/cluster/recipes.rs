@@ -15,7 +15,7 @@ use quorate_server::testing::LocalCluster;
 use quorate_tree::FEATURE_LEVEL_SIGNED_RECIPES;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{PATIENCE, until};
+use crate::support::{TIMEOUT, until};
 
 const BASIC: &[u8] = include_bytes!("../../../plugins/host/tests/guests/basic.wasm");
 
@@ -24,7 +24,7 @@ const MOVING: &[u8] = include_bytes!("../../../plugins/host/tests/guests/moving.
 /// Creates a new client each time, because within one process an idle connection would keep a
 /// stopped node's directory locked.
 fn admin(cluster: &LocalCluster) -> Admin {
-    Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE)
+    Admin::new(&cluster.target()).expect("well formed").timeout(TIMEOUT)
 }
 
 async fn cluster() -> LocalCluster {
@@ -43,7 +43,7 @@ async fn cluster() -> LocalCluster {
 
 async fn client(target: &str) -> Client {
     Client::builder()
-        .operation_timeout(PATIENCE)
+        .operation_timeout(TIMEOUT)
         .timeout(Duration::from_secs(20))
         .connect(target)
         .await
@@ -56,7 +56,7 @@ async fn parked(
     cluster: &LocalCluster,
     count: u64,
 ) -> tokio::task::JoinHandle<Result<Called>> {
-    let call = client.call("basic", "park", "").timeout(PATIENCE);
+    let call = client.call("basic", "park", "").timeout(TIMEOUT);
     let waiting = tokio::spawn(call);
     until_parked(cluster, count).await;
     waiting
@@ -79,7 +79,7 @@ async fn text(call: impl IntoFuture<Output = Result<Called>>) -> String {
 
 async fn came(waiting: tokio::task::JoinHandle<Result<Called>>) -> (String, u64) {
     let called =
-        timeout(PATIENCE, waiting).await.expect("in time").expect("no panic").expect("answered");
+        timeout(TIMEOUT, waiting).await.expect("in time").expect("no panic").expect("answered");
     (String::from_utf8(called.reply.to_vec()).expect("text"), called.zxid.0)
 }
 
@@ -171,7 +171,7 @@ async fn rule_18_a_parked_call_outlives_the_leader_and_the_node_of_its_client() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_ends_hands_on_and_time_answers() {
+async fn parked_calls_are_answered_when_a_session_ends_or_their_time_is_up() {
     let cluster = cluster().await;
     let ann = client(&cluster.target()).await;
     let bob = client(&cluster.target()).await;
@@ -179,7 +179,7 @@ async fn a_session_that_ends_hands_on_and_time_answers() {
     let waiting = parked(&ann, &cluster, 1).await;
     bob.close().await;
     assert_eq!(came(waiting).await.0, "gone");
-    let expired = ann.call("basic", "park", "with a deadline").await.expect_err("nobody frees it");
+    let expired = ann.call("basic", "park", "with a deadline").await.expect_err("no call frees it");
     assert_eq!(expired.code(), Code::DeadlinePassed);
     let waiting = parked(&ann, &cluster, 1).await;
     assert_eq!(text(ann.call("basic", "later", "")).await, "0");
@@ -187,17 +187,17 @@ async fn a_session_that_ends_hands_on_and_time_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_is_withdrawn_is_gone_and_one_that_was_faster_is_told() {
+async fn a_withdrawn_call_is_removed_unless_it_was_answered_first() {
     let cluster = cluster().await;
     let ann = client(&cluster.target()).await;
     let bob = client(&cluster.target()).await;
-    let call = ann.call("basic", "park", "").timeout(PATIENCE);
+    let call = ann.call("basic", "park", "").timeout(TIMEOUT);
     let canceller = call.canceller();
     let waiting = tokio::spawn(call);
     until_parked(&cluster, 1).await;
     canceller.cancel();
 
-    let error = timeout(PATIENCE, waiting)
+    let error = timeout(TIMEOUT, waiting)
         .await
         .expect("in time")
         .expect("no panic")
@@ -209,7 +209,7 @@ async fn a_call_that_is_withdrawn_is_gone_and_one_that_was_faster_is_told() {
         .call("basic", "park", "")
         .timeout(Duration::from_millis(300))
         .await
-        .expect_err("nobody frees it");
+        .expect_err("no call frees it");
     assert_eq!((error.code(), error.retry()), (Code::OperationTimeout, Retry::Safe));
 
     until_parked(&cluster, 0).await;
@@ -226,15 +226,15 @@ async fn rule_23_events_are_followed_like_changes_and_notices_reach_their_sessio
     let ann = client(&cluster.target()).await;
     let mut notices = ann.notices();
     let mut events = ann.watch("/quorate/recipes/basic/events").recursive().await.expect("armed");
-    let reply = ann.call("basic", "tell", "first").await.expect("told");
+    let reply = ann.call("basic", "tell", "first").await.expect("answers");
     let item =
-        timeout(PATIENCE, events.next()).await.expect("in time").expect("open").expect("well");
+        timeout(TIMEOUT, events.next()).await.expect("in time").expect("open").expect("well");
     let WatchItem::Event { event, value } = item else { panic!("{item:?}") };
     assert_eq!((event.kind, event.zxid), (EventKind::Emitted, reply.zxid));
     assert_eq!(event.path, "/quorate/recipes/basic/events/news");
     assert_eq!(value.and_then(|(data, _)| data).as_deref(), Some(&b"first"[..]));
 
-    let notice = timeout(PATIENCE, notices.next()).await.expect("in time").expect("open");
+    let notice = timeout(TIMEOUT, notices.next()).await.expect("in time").expect("open");
     assert_eq!((notice.zxid, notice.instance.as_str()), (reply.zxid, "basic"));
     assert_eq!(notice.payload.as_deref(), Some(&b"first"[..]));
 
@@ -244,8 +244,7 @@ async fn rule_23_events_are_followed_like_changes_and_notices_reach_their_sessio
         .from(quorate_client::model::Zxid(reply.zxid.0 - 1))
         .await
         .expect("armed");
-    let item =
-        timeout(PATIENCE, again.next()).await.expect("in time").expect("open").expect("well");
+    let item = timeout(TIMEOUT, again.next()).await.expect("in time").expect("open").expect("well");
     let WatchItem::Event { event, value } = item else { panic!("{item:?}") };
     assert_eq!(event.zxid, reply.zxid);
     assert_eq!(value.and_then(|(data, _)| data).as_deref(), Some(&b"first"[..]));
@@ -271,13 +270,13 @@ async fn recipes_come_back_from_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it() {
+async fn a_migration_survives_a_failed_leader_and_calls_wait_for_it() {
     let mut cluster = cluster().await;
     let ann = client(&cluster.target()).await;
 
     // The leader raises the feature level in one of its rounds. Below the second level, a migration
     // must fit into one entry.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while admin(&cluster).status().await.expect("there").feature_level
         < FEATURE_LEVEL_SIGNED_RECIPES
     {
@@ -314,11 +313,11 @@ async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_24_the_standard_recipes_enter_the_log_at_the_clusters_birth() {
+async fn rule_24_the_standard_recipes_enter_the_log_when_the_cluster_is_created() {
     let cluster = LocalCluster::start_with(3, |options| options.standard_recipes = true)
         .await
         .expect("three nodes");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let listed = loop {
         let listed = admin(&cluster).list_recipes(None).await.expect("listed");
         if listed.epoch == 1 {
@@ -368,7 +367,7 @@ async fn recipe_calls(client: &Client) -> Vec<(&'static str, Result<()>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
+async fn rule_21_without_its_component_a_recipe_has_no_methods() {
     let cluster = LocalCluster::start_with(1, |options| options.standard_recipes = true)
         .await
         .expect("a node");
@@ -430,7 +429,7 @@ async fn calls_that_run_out_of_fuel_do_not_fill_the_log() {
 
     let calls = greedy
         .iter()
-        .flat_map(|client| (0..128).map(|_| client.call("basic", "never", "").timeout(PATIENCE)));
+        .flat_map(|client| (0..128).map(|_| client.call("basic", "never", "").timeout(TIMEOUT)));
     let calls: Vec<_> = calls.map(|call| tokio::spawn(call.into_future())).collect();
     let first = other.create("/other", "").await.expect("creates").stat.mzxid;
     let mut writes = vec![first];

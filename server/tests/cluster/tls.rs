@@ -39,7 +39,7 @@ use tokio_rustls::{
     rustls::{self, pki_types::pem::PemObject},
 };
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 fn as_client(made: &Certificates, name: &str) -> Tls {
     let (cert, key) = made.client(name);
@@ -47,19 +47,19 @@ fn as_client(made: &Certificates, name: &str) -> Tls {
 }
 
 /// Returns the reason why a client can't connect.
-async fn trouble(tls: Option<Tls>, target: &str) -> String {
+async fn connect_error(tls: Option<Tls>, target: &str) -> String {
     let builder = Client::builder().sessionless();
     let builder = match tls {
         Some(tls) => builder.tls(tls),
         None => builder,
     };
     let client = builder.connect_lazy(target).expect("well-formed");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         assert_ne!(client.state(), State::Connected, "was let in");
-        let trouble = client.last_trouble();
-        if !trouble.is_empty() {
-            return trouble;
+        let connect_error = client.last_trouble();
+        if !connect_error.is_empty() {
+            return connect_error;
         }
         assert!(Instant::now() < deadline, "says nothing");
         sleep(Duration::from_millis(5)).await;
@@ -80,7 +80,7 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
     let target = cluster.target();
     let app =
         Client::builder().tls(as_client(&made, "app")).connect(&target).await.expect("connects");
-    let identities = app.who_am_i().await.expect("is told");
+    let identities = app.who_am_i().await.expect("answers");
     let named = Identity::new("x509", "CN=app");
     assert!(identities.contains(&named), "{identities:?}");
     let mine = Acl { permissions: Permissions::ALL, identity: named };
@@ -117,7 +117,7 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
     cluster.stop(lost).await;
     cluster.wipe(lost).expect("is stopped");
     cluster.restart(lost).await.expect("starts");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let members = admin.status().await.map(|status| status.members).unwrap_or_default();
         let fresh = |id: u64| id > tls::MEMBERS_MAX && id % tls::MEMBERS_MAX == 2;
@@ -129,7 +129,7 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
         assert!(Instant::now() < deadline, "not taken in: {members:?}");
         sleep(Duration::from_millis(50)).await;
     }
-    app.set("/mine", "again").await.expect("goes on");
+    app.set("/mine", "again").await.expect("continues");
 }
 
 /// `quorate cert node --host db1` creates such certificates: they contain the host name, but the
@@ -161,13 +161,13 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
         nodes.push(start(at, dir.path()).await);
     }
     init::init(nodes[0].context(), false).await.expect("initialises");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let leads = |node: &Node| {
         node.context().active().is_some_and(|active| active.handle.leadership().borrow().is_leader)
     };
 
     while !nodes.iter().any(leads) {
-        assert!(Instant::now() < deadline, "nobody leads");
+        assert!(Instant::now() < deadline, "there is no leader");
         sleep(Duration::from_millis(20)).await;
     }
     nodes.pop().expect("the third").stop().await;
@@ -184,30 +184,31 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
 }
 
 #[tokio::test]
-async fn clients_are_told_why_they_are_not_let_in() {
+async fn refused_clients_get_the_reason() {
     let made = Certificates::new();
     let other = Certificates::new();
     let open = LocalCluster::start(1).await.expect("starts");
     let mut config = made.node(1);
     config.client.require_client_cert = true;
     let closed = LocalCluster::secure(1, |_| config.clone()).await.expect("starts");
-    let message = trouble(None, &closed.target()).await;
+    let message = connect_error(None, &closed.target()).await;
     assert!(message.contains("it speaks TLS; connect with quorates://"), "{message}");
 
-    let message = trouble(Some(as_client(&made, "app")), &open.target()).await;
+    let message = connect_error(Some(as_client(&made, "app")), &open.target()).await;
     assert!(message.contains("it does not speak TLS"), "{message}");
-    let message = trouble(Some(as_client(&other, "app")), &closed.target()).await;
+    let message = connect_error(Some(as_client(&other, "app")), &closed.target()).await;
     assert!(message.contains("signed by no CA that is trusted here"), "{message}");
 
     let message =
-        trouble(Some(as_client(&made, "app").server_name("elsewhere")), &closed.target()).await;
+        connect_error(Some(as_client(&made, "app").server_name("elsewhere")), &closed.target())
+            .await;
     assert!(message.contains("not for elsewhere, but for"), "{message}");
-    let message = trouble(Some(Tls::new().ca_file(made.client_ca())), &closed.target()).await;
+    let message = connect_error(Some(Tls::new().ca_file(made.client_ca())), &closed.target()).await;
     assert!(message.contains("it asks for a client certificate"), "{message}");
 
     let (cert, key) = other.client("app");
     let foreign = Tls::new().ca_file(made.client_ca()).cert_file(cert).key_file(key);
-    let message = trouble(Some(foreign), &closed.target()).await;
+    let message = connect_error(Some(foreign), &closed.target()).await;
     assert!(
         message.contains("does not trust the CA") || message.contains("does not accept"),
         "{message}"
@@ -233,11 +234,11 @@ async fn a_peer_is_only_the_member_of_its_certificate() {
         let endpoint = tls::Tls::load(&made.node(3)).expect("good").peer();
         let peers = Peers::new(identity, Arc::new(SystemNet), endpoint);
         let address = address.clone();
-        async move { peers.call_address(&address, wire::INFO, Bytes::new(), PATIENCE).await }
+        async move { peers.call_address(&address, wire::INFO, Bytes::new(), TIMEOUT).await }
     };
 
     as_peer(&made, 3).await.expect("is who it is");
-    as_peer(&made, 0).await.expect("is nobody yet");
+    as_peer(&made, 0).await.expect("is no member yet");
     let error = as_peer(&made, 2).await.expect_err("is another").to_string();
     assert!(error.contains("is for member 3, and its holder claims to be node 2"), "{error}");
 
@@ -245,13 +246,13 @@ async fn a_peer_is_only_the_member_of_its_certificate() {
     assert!(error.contains("no CA that is trusted here"), "{error}");
     let plain = Peers::new(raft::Identity { cluster: 0, id: NodeId(0) }, Arc::new(SystemNet), None);
     plain
-        .call_address(&address, wire::INFO, Bytes::new(), PATIENCE)
+        .call_address(&address, wire::INFO, Bytes::new(), TIMEOUT)
         .await
         .expect_err("speaks plain text");
 }
 
 #[tokio::test]
-async fn nodes_with_the_same_number_found_no_cluster() {
+async fn nodes_with_the_same_number_create_no_cluster() {
     let made = Certificates::new();
     let error =
         LocalCluster::secure(2, |_| made.node(1)).await.expect_err("both are member 1").to_string();
@@ -259,7 +260,7 @@ async fn nodes_with_the_same_number_found_no_cluster() {
 }
 
 #[tokio::test]
-async fn new_certificates_are_taken_while_old_connections_go_on() {
+async fn new_certificates_are_loaded_while_old_connections_stay_open() {
     let made = Certificates::new();
     let config = made.node(1);
     let cluster = LocalCluster::secure(1, |_| config.clone()).await.expect("starts");
@@ -275,10 +276,11 @@ async fn new_certificates_are_taken_while_old_connections_go_on() {
     cluster.node(0).expect("runs").context().tls().reload();
     with_name("fresh.example").connect(&cluster.target()).await.expect("sees the new one");
     let message =
-        trouble(Some(as_client(&made, "app").server_name("localhost")), &cluster.target()).await;
+        connect_error(Some(as_client(&made, "app").server_name("localhost")), &cluster.target())
+            .await;
     assert!(message.contains("but for fresh.example"), "{message}");
 
-    old.set("/a", "1").await.expect("goes on");
+    old.set("/a", "1").await.expect("continues");
     assert_eq!(
         (old.state(), old.last_trouble().as_str()),
         (State::Connected, ""),
@@ -301,7 +303,7 @@ async fn plain_clients_may_stay_while_others_move_over() {
     plain.create("/a", "1").await.expect("creates");
     assert_eq!(with_tls.get("/a").await.expect("reads").data.as_deref(), Some(&b"1"[..]));
     assert!(
-        plain.who_am_i().await.expect("is told").iter().all(|identity| identity.scheme != "x509")
+        plain.who_am_i().await.expect("answers").iter().all(|identity| identity.scheme != "x509")
     );
 }
 

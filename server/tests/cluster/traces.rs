@@ -19,7 +19,7 @@ use tokio::{net::TcpListener, sync::mpsc, time::timeout};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// Address of the collector, for the options of the nodes.
 static COLLECTOR: OnceLock<String> = OnceLock::new();
@@ -68,7 +68,7 @@ async fn requests_continue_the_trace_of_their_caller() -> Result<()> {
 
     let mut received = Vec::new();
     while received.len() < 2 {
-        received.push(timeout(PATIENCE, spans.recv()).await?.context("the collector runs")?);
+        received.push(timeout(TIMEOUT, spans.recv()).await?.context("the collector runs")?);
     }
     let names: Vec<&str> = received.iter().map(|span| span.name.as_str()).collect();
     ensure!(names == ["create", "get"], "{received:?}");

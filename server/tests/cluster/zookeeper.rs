@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::support::{
-    PATIENCE,
+    TIMEOUT,
     raw::{Raw, Received, create},
 };
 
@@ -74,7 +74,7 @@ async fn start_one() -> Result<(LocalCluster, String)> {
 async fn the_handshake_answers_in_the_length_that_was_asked() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     for (read_only, length) in [(None, 36), (Some(false), 37)] {
-        let mut raw = Raw::plug(&address).await?;
+        let mut raw = Raw::dial(&address).await?;
         let request = ConnectRequest {
             timeout_ms: 1,
             password: Bytes::from_static(&[0; 16]),
@@ -129,9 +129,9 @@ async fn a_session_is_attached_with_its_password_and_no_other() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_client_that_has_seen_more_is_sent_away() -> Result<()> {
+async fn a_client_that_has_seen_more_is_disconnected() -> Result<()> {
     let (_cluster, address) = start_one().await?;
-    let mut raw = Raw::plug(&address).await?;
+    let mut raw = Raw::dial(&address).await?;
     let request =
         ConnectRequest { last_zxid_seen: 1 << 40, timeout_ms: 5_000, ..Default::default() };
     raw.send(|out| request.encode(out)).await?;
@@ -142,7 +142,7 @@ async fn a_client_that_has_seen_more_is_sent_away() -> Result<()> {
 async fn what_is_no_frame_closes_the_connection() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     for bytes in [&b"\0\x10\0\0"[..], b"\xff\xff\xff\xff", b"\0\0\0\x04\0\0\0\x01"] {
-        let mut fresh = Raw::plug(&address).await?;
+        let mut fresh = Raw::dial(&address).await?;
         fresh.socket.write_all(bytes).await?;
         fresh.closed().await?;
         let mut raw = Raw::open(&address).await?;
@@ -154,10 +154,10 @@ async fn what_is_no_frame_closes_the_connection() -> Result<()> {
 
 /// Sends a four-letter word, and returns the answer.
 async fn four_letter_word(address: &str, word: &str) -> Result<String> {
-    let mut raw = Raw::plug(address).await?;
+    let mut raw = Raw::dial(address).await?;
     raw.socket.write_all(word.as_bytes()).await?;
     let mut text = String::new();
-    timeout(PATIENCE, raw.socket.read_to_string(&mut text)).await??;
+    timeout(TIMEOUT, raw.socket.read_to_string(&mut text)).await??;
     Ok(text)
 }
 
@@ -186,7 +186,7 @@ async fn a_four_letter_word_is_answered_and_closed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn words_tell_what_happens_here() -> Result<()> {
+async fn four_letter_words_report_the_activity_of_the_node() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
     raw.request(create("/w", 0)).await?.expect("succeeds");
@@ -331,7 +331,7 @@ async fn more_than_a_window_of_writes_waits_its_turn() -> Result<()> {
 async fn a_notification_comes_before_the_writers_own_reply() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
-    raw.make("/a").await?.flat()?;
+    raw.make("/a").await?.into_anyhow()?;
     for watch in [get("/a", true), get("/a", true), children("/a", true), exists("/b", true)] {
         let _ = raw.request(watch).await?;
     }
@@ -363,13 +363,13 @@ async fn a_notification_comes_before_the_writers_own_reply() -> Result<()> {
 /// newer state, the client would report this zxid when it reconnects, and would never get the
 /// event.
 #[tokio::test]
-async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of() -> Result<()> {
+async fn a_closed_connection_gets_no_reply_whose_event_it_has_missed() -> Result<()> {
     let (cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
     let mut other = Raw::open(&address).await?;
-    raw.make("/a").await?.flat()?;
-    raw.make("/b").await?.flat()?;
-    raw.request(get("/a", true)).await?.flat()?;
+    raw.make("/a").await?.into_anyhow()?;
+    raw.make("/b").await?.into_anyhow()?;
+    raw.request(get("/a", true)).await?.into_anyhow()?;
     let active = cluster.node(0)?.context().active().context("it runs")?;
     let (go_on, stopped) = std::sync::mpsc::channel::<()>();
 
@@ -386,7 +386,7 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(PATIENCE, written).await?;
+        timeout(TIMEOUT, written).await?;
         connections.push(connection);
     }
 
@@ -407,22 +407,22 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
     raw.closed().await
 }
 
-trait Flat<T> {
-    fn flat(self) -> Result<T>;
+trait IntoAnyhow<T> {
+    fn into_anyhow(self) -> Result<T>;
 }
 
-impl<T> Flat<T> for Result<T, i32> {
-    fn flat(self) -> Result<T> {
+impl<T> IntoAnyhow<T> for Result<T, i32> {
+    fn into_anyhow(self) -> Result<T> {
         self.map_err(|error| anyhow::anyhow!("refused: {error}"))
     }
 }
 
 #[tokio::test]
-async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
+async fn persistent_watches_stay_until_they_are_removed() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
     let mut other = Raw::open(&address).await?;
-    raw.make("/p").await?.flat()?;
+    raw.make("/p").await?.into_anyhow()?;
     let add = |path: &str, mode| Request::AddWatch { path: path.into(), mode };
     assert_eq!(raw.request(add("/p", add_watch::PERSISTENT)).await?, Ok(Response::Number(0)));
     assert_eq!(
@@ -438,7 +438,7 @@ async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
         set("/r/a", "1"),
         delete("/p/a"),
     ] {
-        other.request(request).await?.flat()?;
+        other.request(request).await?.into_anyhow()?;
     }
 
     let mut events = Vec::new();
@@ -463,8 +463,8 @@ async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
     assert_eq!(raw.request(remove(watcher::ANY)).await?, Ok(Response::Empty));
     assert_eq!(raw.request(check(watcher::ANY)).await?, Err(-121));
 
-    other.request(set("/p", "2")).await?.flat()?;
-    other.request(set("/r", "2")).await?.flat()?;
+    other.request(set("/p", "2")).await?.into_anyhow()?;
+    other.request(set("/r", "2")).await?.into_anyhow()?;
     assert_eq!(raw.event().await?, (event::DATA_CHANGED, "/r".into()), "and nothing of /p");
     Ok(())
 }
@@ -474,11 +474,11 @@ async fn watches_are_registered_again_with_what_was_missed() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
     for path in ["/same", "/set", "/gone", "/grown", "/quiet"] {
-        raw.make(path).await?.flat()?;
+        raw.make(path).await?.into_anyhow()?;
     }
     let seen = stat_of(raw.request(exists("/quiet", false)).await?)?.czxid.as_i64();
     for request in [set("/set", "1"), delete("/gone"), create("/grown/a", 0), create("/came", 0)] {
-        raw.request(request).await?.flat()?;
+        raw.request(request).await?.into_anyhow()?;
     }
 
     let paths = |paths: &[&str]| paths.iter().map(|path| path.to_string()).collect::<Vec<_>>();
@@ -524,10 +524,10 @@ async fn watches_are_registered_again_with_what_was_missed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_multi_is_all_or_nothing_and_tells_each_step() -> Result<()> {
+async fn a_multi_is_all_or_nothing_and_reports_each_step() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
-    raw.make("/a").await?.flat()?;
+    raw.make("/a").await?.into_anyhow()?;
     let Request::Create(plain) = create("/a/c", 0) else { bail!("a create") };
     let steps = vec![
         create("/a/b", 0),
@@ -584,7 +584,7 @@ async fn credentials_count_from_the_moment_they_are_shown() -> Result<()> {
     assert_eq!(
         raw.request(Request::Create(secret.clone())).await?,
         Err(-114),
-        "nobody in particular yet"
+        "not authenticated yet"
     );
     assert_eq!(raw.request(auth("digest", "joe:pw")).await?, Ok(Response::Empty));
     assert_eq!(raw.request(Request::Create(secret)).await?, created("/secret"));
@@ -608,7 +608,7 @@ async fn credentials_count_from_the_moment_they_are_shown() -> Result<()> {
 }
 
 #[tokio::test]
-async fn both_protocols_see_one_world() -> Result<()> {
+async fn both_protocols_see_the_same_data() -> Result<()> {
     let cluster = LocalCluster::start(3).await?;
     let mut raw = Raw::open(&cluster.zookeeper(0)?).await?;
     let native = Client::connect(&cluster.target_of(1)).await?;
@@ -619,7 +619,7 @@ async fn both_protocols_see_one_world() -> Result<()> {
     native.create("/n", "native").await?;
 
     // Another session has written this. Without a sync, this node might not have it yet.
-    raw.request(Request::Sync { path: Some("/".into()) }).await?.flat()?;
+    raw.request(Request::Sync { path: Some("/".into()) }).await?.into_anyhow()?;
     assert!(
         matches!(raw.request(get("/n", true)).await?, Ok(Response::Data { data: Some(data), .. }) if data == "native")
     );

@@ -14,7 +14,7 @@ use std::{
 
 /// The deadline of every wait. It is longer than anything takes on a busy machine, so reaching it
 /// is a failure.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -25,7 +25,7 @@ pub(crate) async fn eventually<T, E: Debug, F: Future<Output = Result<T, E>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
 ) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match attempt().await {
             Ok(done) => return done,
@@ -37,7 +37,7 @@ pub(crate) async fn eventually<T, E: Debug, F: Future<Output = Result<T, E>>>(
 
 /// Waits until a condition is true.
 pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition().await {
         assert!(Instant::now() < deadline, "not in time: {what}");
         tokio::time::sleep(PAUSE).await;
@@ -47,7 +47,7 @@ pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
 /// Like [`until`], for tests that aren't async.
 #[track_caller]
 pub(crate) fn wait(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         std::thread::sleep(PAUSE);

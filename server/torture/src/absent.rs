@@ -16,7 +16,7 @@ use quorate_model::NodeId;
 
 use crate::{
     cluster::{Cluster, NODES},
-    gaps::{PATIENCE, bench, host, start, wait_until_healthy},
+    gaps::{TIMEOUT, bench, host, start, wait_until_healthy},
 };
 
 /// The measurements of both clusters.
@@ -71,7 +71,7 @@ pub async fn run(quorate: &Path, dir: &Path, rounds: u32, load: Duration) -> Res
 }
 
 async fn remove(cluster: &Cluster, node: usize) -> Result<()> {
-    let admin = Admin::new(&cluster.target())?.timeout(PATIENCE);
+    let admin = Admin::new(&cluster.target())?.timeout(TIMEOUT);
     let members = admin.status().await?.members;
     let address = host(cluster, node);
     let member =

@@ -59,7 +59,7 @@ impl Cluster {
         Self::start_with(quorate, dir, NODES, &[None; NODES], START, &WITHOUT_RECIPES).await
     }
 
-    /// As [`Cluster::start`], with `count` nodes, a disk fault for each or none, `patience` as the
+    /// As [`Cluster::start`], with `count` nodes, a disk fault for each or none, `limit` as the
     /// time limit, and other settings.
     ///
     /// Errors: as [`Cluster::start`].
@@ -68,7 +68,7 @@ impl Cluster {
         dir: &Path,
         count: usize,
         faults: &[Option<Fault>],
-        patience: Duration,
+        limit: Duration,
         environment: &'static [(&'static str, &'static str)],
     ) -> Result<Self> {
         let mut ports = free_ports(4 * count)?.into_iter();
@@ -102,14 +102,14 @@ impl Cluster {
 
         let mut cluster = Self { quorate: quorate.to_path_buf(), nodes, environment };
         cluster.restart_killed()?;
-        cluster.init(patience).await?;
+        cluster.init(limit).await?;
         Ok(cluster)
     }
 
     /// Runs `cluster init`, again and again until all nodes listen.
-    async fn init(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
-        let wait = format!("{}s", patience.as_secs());
+    async fn init(&mut self, limit: Duration) -> Result<()> {
+        let deadline = Instant::now() + limit;
+        let wait = format!("{}s", limit.as_secs());
         loop {
             let mut init = Command::new(&self.quorate);
             init.args([

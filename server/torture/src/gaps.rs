@@ -32,10 +32,10 @@ use tokio::{
 use crate::cluster::{Cluster, NODES};
 
 /// Maximum time of each step on a working machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Duration of the writes before a fault, so that the cluster is in its normal state.
-const CALM: Duration = Duration::from_millis(1500);
+const WARM_UP: Duration = Duration::from_millis(1500);
 
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -75,7 +75,7 @@ pub async fn leader(
         let hosts: Vec<String> =
             (1..NODES).map(|step| host(&cluster, (leader + step) % NODES)).collect();
         let (stop, writer) = write(&format!("quorate://{}", hosts.join(","))).await?;
-        sleep(CALM).await;
+        sleep(WARM_UP).await;
 
         match fault {
             Fault::Killed => cluster.kill(leader)?,
@@ -87,10 +87,10 @@ pub async fn leader(
         wait_for(async || Ok(other_leader(&cluster, leader).await))
             .await
             .context("no other node leads")?;
-        sleep(2 * CALM).await;
+        sleep(2 * WARM_UP).await;
 
         let _ = stop.send(true);
-        let acked = timeout(PATIENCE, writer).await.context("the client does not finish")???;
+        let acked = timeout(TIMEOUT, writer).await.context("the client does not finish")???;
         let gap = longest_gap(&acked, at).context("nothing was acknowledged after the fault")?;
         println!("   round {round}: {} ms, {} writes", gap.as_millis(), acked.len());
         gaps.push(gap);
@@ -105,8 +105,8 @@ pub async fn leader(
 
 /// Starts a cluster with default settings, including the standard recipes.
 pub(crate) async fn start(quorate: &Path, dir: &Path) -> Result<Cluster> {
-    let cluster = Cluster::start_with(quorate, dir, NODES, &[None; NODES], PATIENCE, &[]).await?;
-    Admin::new(&cluster.target())?.timeout(PATIENCE).standard_recipes().await?;
+    let cluster = Cluster::start_with(quorate, dir, NODES, &[None; NODES], TIMEOUT, &[]).await?;
+    Admin::new(&cluster.target())?.timeout(TIMEOUT).standard_recipes().await?;
     Ok(cluster)
 }
 
@@ -184,7 +184,7 @@ pub async fn large(
         let target = cluster.endpoint(node);
         wait_for(async || {
             let Ok(client) =
-                Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&target).await
+                Client::builder().never_reopen().operation_timeout(TIMEOUT).connect(&target).await
             else {
                 return Ok(None);
             };
@@ -248,7 +248,7 @@ fn snapshots(cluster: &Cluster) -> Result<usize> {
 }
 
 async fn term(cluster: &Cluster) -> Result<u64> {
-    Ok(Admin::new(&cluster.target())?.timeout(PATIENCE).status().await?.term)
+    Ok(Admin::new(&cluster.target())?.timeout(TIMEOUT).status().await?.term)
 }
 
 /// Returns the median.
@@ -269,7 +269,7 @@ pub fn median(mut of: Vec<f64>) -> f64 {
 /// acknowledgement.
 async fn write(target: &str) -> Result<(watch::Sender<bool>, JoinHandle<Result<Vec<Instant>>>)> {
     let client =
-        Client::builder().never_reopen().operation_timeout(PATIENCE).connect(target).await?;
+        Client::builder().never_reopen().operation_timeout(TIMEOUT).connect(target).await?;
     client.ensure_path(PATH).await?;
     let (stop, stopped) = watch::channel(false);
     let writer = tokio::spawn(async move {
@@ -333,13 +333,13 @@ async fn other_leader(cluster: &Cluster, old: usize) -> Option<()> {
 }
 
 async fn wait_for<T>(mut check: impl AsyncFnMut() -> Result<Option<T>>) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = check().await? {
             return Ok(found);
         }
         if Instant::now() > deadline {
-            bail!("not within {} s", PATIENCE.as_secs());
+            bail!("not within {} s", TIMEOUT.as_secs());
         }
         sleep(PAUSE).await;
     }

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fair_ledger_passes_and_every_wrong_is_named() {
+    fn a_consistent_ledger_passes_and_every_violation_is_named() {
         assert_eq!(verdict(|_| {}), "fair");
         assert!(verdict(|found| found.counters[0].version = 4).contains("lost or applied twice"));
         let lost_increment = verdict(|found| {

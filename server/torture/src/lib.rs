@@ -149,7 +149,10 @@ async fn wait_for_writes(
 ) -> Result<()> {
     tokio::select! {
         reached = timeout(STALL, progress.reach(more)) => {
-            reached.with_context(|| format!("no progress within {} s: {} writes acknowledged", STALL.as_secs(), progress.acked()))
+            reached.with_context(|| {
+                let acked = progress.acked();
+                format!("no progress within {} s: {acked} writes acknowledged", STALL.as_secs())
+            })
         }
         Some(ended) = tasks.join_next() => match ended.context("a client panicked")? {
             Ok(tally) => bail!("client {} ended early", tally.client),

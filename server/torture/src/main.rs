@@ -82,7 +82,7 @@ enum Gap {
 }
 
 /// Pause after filling, so that snapshots are written and unused memory is freed.
-const REST: Duration = Duration::from_secs(60);
+const SETTLE_TIME: Duration = Duration::from_secs(60);
 
 fn print_durations(what: &str, of: Vec<Duration>) {
     let ms = |of: Option<Duration>| of.map_or(0, |of| of.as_millis());
@@ -138,7 +138,8 @@ fn measure(
     }
 
     if let Some(count) = large {
-        let seen = runtime.block_on(gaps::large(quorate, dir.path(), count, REST, load, rounds))?;
+        let seen =
+            runtime.block_on(gaps::large(quorate, dir.path(), count, SETTLE_TIME, load, rounds))?;
         for (tenth, load) in (1..).zip(&seen.filling) {
             print_load(&format!("creates, tenth {tenth} of {count}"), *load);
         }
@@ -146,7 +147,7 @@ fn measure(
             println!(
                 "node {node}: {} MB resident {} s after {count} creates, at most {} MB",
                 now / 1_000_000,
-                REST.as_secs(),
+                SETTLE_TIME.as_secs(),
                 most / 1_000_000
             );
         }

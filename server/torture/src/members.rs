@@ -30,7 +30,7 @@ use tokio::{
 
 use crate::{
     cluster::{Cluster, NODES},
-    gaps::{Load, PATIENCE, bench, host, start},
+    gaps::{Load, TIMEOUT, bench, host, start},
 };
 
 /// Name of the group, which has one resource.
@@ -43,7 +43,7 @@ const PROCESSES: u32 = 10;
 const WRITES: [&str; 7] = ["put", "--clients", "8", "--outstanding", "1", "--seconds", "10"];
 
 /// Time from the start of those writes to the kill.
-const CALM: Duration = Duration::from_secs(2);
+const WARM_UP: Duration = Duration::from_secs(2);
 
 /// The measurements.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +70,7 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
     let cluster = start(quorate, dir).await?;
     let client = Client::builder()
         .never_reopen()
-        .operation_timeout(PATIENCE)
+        .operation_timeout(TIMEOUT)
         .connect(&cluster.target())
         .await?;
 
@@ -84,7 +84,7 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
         // The long timeout is needed because each node compiles the recipe first.
         let client = Client::builder()
             .never_reopen()
-            .operation_timeout(PATIENCE)
+            .operation_timeout(TIMEOUT)
             .connect(&cluster.endpoint(node))
             .await?;
         client.query("assignment", "groups", "{}").local().await?;
@@ -110,7 +110,7 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
     let hosts: Vec<String> = (0..NODES).map(|node| host(&cluster, node)).collect();
     let calm = bench(quorate, &hosts, &WRITES).await?;
     let loss = async {
-        sleep(CALM).await;
+        sleep(WARM_UP).await;
         processes.remove(0).kill().await?;
         let left = (members - members / PROCESSES) as usize;
         wait_for(&mut table, |state| present(state) == left)
@@ -138,7 +138,7 @@ async fn start_members(cluster: &Cluster, process: u32, count: u32) -> Result<Ch
         command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
     let mut ready = String::new();
     let mut output = BufReader::new(child.stdout.take().context("piped")?);
-    timeout(PATIENCE, output.read_line(&mut ready))
+    timeout(TIMEOUT, output.read_line(&mut ready))
         .await
         .context("the members do not connect")??;
     ensure!(ready == "ready\n", "the members have ended: {ready:?}");
@@ -146,7 +146,7 @@ async fn start_members(cluster: &Cluster, process: u32, count: u32) -> Result<Ch
 }
 
 async fn wait_for(table: &mut Table, condition: impl FnMut(&TableState) -> bool) -> Result<()> {
-    let waited = timeout(PATIENCE, table.wait_for(condition)).await;
+    let waited = timeout(TIMEOUT, table.wait_for(condition)).await;
     Ok(waited.with_context(|| describe(&table.now()))??)
 }
 

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use crate::cluster::{Cluster, NODES, WITHOUT_RECIPES};
 
 /// Maximum time of a start on a busy machine, where every sync takes a third of a second longer.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 const VALUE: &str = "/torture-disk";
 
@@ -71,11 +71,11 @@ impl Fault {
 /// directory, where this program is, too. Otherwise the system's.
 fn program_of_strace() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
-    let brought = own
+    let installed = own
         .ancestors()
         .map(|folder| folder.join("tools/strace-1/bin/strace"))
         .find(|path| path.is_file());
-    brought.unwrap_or_else(|| "strace".into())
+    installed.unwrap_or_else(|| "strace".into())
 }
 
 /// Checks with a small program whether strace is installed and permitted.
@@ -113,11 +113,11 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
     usable()?;
     let faults = [Some(Fault::Delay(delay)), Some(Fault::Delay(delay)), None];
     let cluster =
-        Cluster::start_with(quorate, dir, NODES, &faults, PATIENCE, &WITHOUT_RECIPES).await?;
+        Cluster::start_with(quorate, dir, NODES, &faults, TIMEOUT, &WITHOUT_RECIPES).await?;
 
     let builder = Client::builder()
         .never_reopen()
-        .operation_timeout(PATIENCE)
+        .operation_timeout(TIMEOUT)
         .timeout(Duration::from_secs(60));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
@@ -156,7 +156,7 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
 
     let fault = Fault::Error(nth);
     let mut cluster =
-        Cluster::start_with(quorate, dir, 1, &[Some(fault)], PATIENCE, &WITHOUT_RECIPES).await?;
+        Cluster::start_with(quorate, dir, 1, &[Some(fault)], TIMEOUT, &WITHOUT_RECIPES).await?;
     let builder = Client::builder().never_reopen().operation_timeout(Duration::from_secs(5));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
@@ -171,7 +171,7 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
         // Each write needs a sync of its own, so there can't be more of them.
         ensure!(
             sent <= 2 * nth,
-            "{acked} of {sent} writes were acknowledged, and the node goes on after sync {nth}"
+            "{acked} of {sent} writes were acknowledged, and the node continues after sync {nth}"
         );
         sent += 1;
         let begun = Instant::now();
@@ -187,9 +187,9 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
                     }
                 }
             };
-            break timeout(PATIENCE, end)
+            break timeout(TIMEOUT, end)
                 .await
-                .context("a write failed, but the node goes on")??;
+                .context("a write failed, but the node continues")??;
         }
     };
 
@@ -207,7 +207,7 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
     cluster.restart_killed()?;
     let client = Client::builder()
         .never_reopen()
-        .operation_timeout(PATIENCE)
+        .operation_timeout(TIMEOUT)
         .connect(&cluster.target())
         .await
         .context("cannot connect")?;

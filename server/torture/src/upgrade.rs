@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Maximum time for a step: a node that starts compiles the installed recipes.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Number of writing clients.
 const CLIENTS: u32 = 4;
@@ -59,9 +59,9 @@ pub async fn run(
     mut check: impl AsyncFnMut(&Cluster, usize) -> Result<()>,
 ) -> Result<()> {
     let mut cluster =
-        Cluster::start_with(&settings.old, &settings.dir, NODES, &[None; NODES], PATIENCE, &[])
+        Cluster::start_with(&settings.old, &settings.dir, NODES, &[None; NODES], TIMEOUT, &[])
             .await?;
-    let admin = Admin::new(&cluster.target())?.timeout(PATIENCE);
+    let admin = Admin::new(&cluster.target())?.timeout(TIMEOUT);
     admin.standard_recipes().await?;
     let old_level = admin.status().await?.feature_level;
     load::prepare(&Client::connect(&cluster.target()).await?).await?;
@@ -94,7 +94,7 @@ pub async fn run(
     progress.stop();
     let mut tallies = Vec::new();
     while let Some(done) =
-        timeout(PATIENCE, tasks.join_next()).await.context("the clients don't end")?
+        timeout(TIMEOUT, tasks.join_next()).await.context("the clients don't end")?
     {
         tallies.push(done??);
     }
@@ -117,7 +117,7 @@ async fn replace(cluster: &mut Cluster, node: usize, binary: &Path) -> Result<()
     cluster.set_binary(node, binary);
     cluster.restart_killed()?;
 
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         cluster.check_alive().with_context(step)?;
         // A linearizable read needs a leader, and the node must have caught up with it.
@@ -137,7 +137,7 @@ async fn replace(cluster: &mut Cluster, node: usize, binary: &Path) -> Result<()
 
 async fn stop(cluster: &mut Cluster, node: usize) -> Result<()> {
     cluster.drain(node)?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(status) = cluster.ended(node)? {
             // The released version ends with the signal itself.
@@ -151,11 +151,11 @@ async fn stop(cluster: &mut Cluster, node: usize) -> Result<()> {
 }
 
 async fn write(progress: &Progress) -> Result<()> {
-    timeout(PATIENCE, progress.reach(WRITES)).await.context("the clients can't write")
+    timeout(TIMEOUT, progress.reach(WRITES)).await.context("the clients can't write")
 }
 
 async fn wait_for_level(admin: &Admin, level: u32) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if admin.status().await.is_ok_and(|status| status.feature_level >= level) {
             return Ok(());
@@ -171,7 +171,7 @@ async fn refuses_old_version(cluster: &mut Cluster, settings: &Settings) -> Resu
     stop(cluster, 0).await?;
     cluster.set_binary(0, &settings.old);
     cluster.restart_killed()?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let status = loop {
         if let Some(status) = cluster.ended(0)? {
             break status;

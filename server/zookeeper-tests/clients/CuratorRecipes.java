@@ -64,7 +64,7 @@ import org.apache.zookeeper.data.Stat;
 /**
  * Curator, and through it ZooKeeper's own Java client, against a server: the recipes, and what survives the loss of a node.
  *
- * <p>Usage: CuratorRecipes HOSTS [lose]. Prints `ok NAME` for each check and ends with 0, or tells what went wrong. With
+ * <p>Usage: CuratorRecipes HOSTS [lose]. Prints `ok NAME` for each check and ends with 0, or reports what went wrong. With
  * `lose` it holds a lock, a leadership, an ephemeral and watches, prints `attached PORT`, waits for the line `gone` on
  * stdin (its server has been stopped by then), and requires that the session and all of these have outlived it; then it
  * runs the recipes on the servers that are left.
@@ -278,7 +278,7 @@ public final class CuratorRecipes {
         first.start();
         must(first.await(PATIENCE_S, TimeUnit.SECONDS), "leads");
         second.start();
-        await("two stand", () -> second.getParticipants().size() == 2);
+        await("two are candidates", () -> second.getParticipants().size() == 2);
         must(!second.hasLeadership(), "one leads");
         equal("a", second.getLeader().getId());
         first.close();

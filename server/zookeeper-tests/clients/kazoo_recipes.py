@@ -2,7 +2,7 @@
 
 Usage: kazoo_recipes.py HOSTS [lose]
 
-Prints `ok NAME` for each check and ends with 0, or tells what went wrong. With `lose` it holds a lock, an election, an
+Prints `ok NAME` for each check and ends with 0, or reports what went wrong. With `lose` it holds a lock, an election, an
 ephemeral and watches, prints `attached PORT`, waits for the line `gone` on stdin (its server has been stopped by then),
 and requires that the session and all of these have outlived it; then it runs the recipes on the servers that are left.
 
@@ -50,13 +50,13 @@ def wait(what, condition):
 
 
 def thread(function, *args):
-    """A thread whose failure is told by join()."""
+    """A thread whose failure is raised by join()."""
     outcome = queue.Queue()
 
     def run():
         try:
             outcome.put((function(*args), None))
-        except BaseException as error:  # told where it is joined
+        except BaseException as error:  # raised where it is joined
             outcome.put((None, error))
 
     threading.Thread(target=run, daemon=True).start()
@@ -223,7 +223,7 @@ def election(a, b):
     ends = thread(first.run, lead, "a")
     assert led.get(timeout=PATIENCE) == "a"
     others = thread(second.run, lead, "b")
-    wait("both stand", lambda: second.contenders() == ["a", "b"])
+    wait("both are candidates", lambda: second.contenders() == ["a", "b"])
     go_on.set()
     assert led.get(timeout=PATIENCE) == "b"
     ends()
@@ -436,7 +436,7 @@ class Synced:
     """A client whose plain reads first catch up with the other's writes, as a user of several servers has to."""
 
     READS = ("get", "exists", "get_children", "get_acls")
-    # These read at once, by the client itself; one of a znode that is not there yet would never tell anything.
+    # These read at once, by the client itself; one of a znode that is not there yet would never report anything.
     WATCHES = ("ChildrenWatch", "DataWatch")
 
     def __init__(self, own, other):
@@ -483,7 +483,7 @@ def lose(hosts):
     a.retry(a.exists, "/lose/later", watch=shots.put)
     left = client(hosts)
     assert a.retry(a.exists, "/lose/ephemeral").ephemeralOwner == session
-    assert a.client_id[0] == session, "the session goes on"
+    assert a.client_id[0] == session, "the session continues"
     left.sync("/")
     assert not left.Lock("/lose/lock", "b").acquire(blocking=False), "the lock is still held"
     left.set("/lose/data", b"after")

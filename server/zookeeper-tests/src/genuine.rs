@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::tools::Tools;
 
 /// Maximum time for a start: Java needs seconds on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The digest of `super:secret`, as the setting needs it.
 pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -60,7 +60,7 @@ impl Genuine {
         let child = java.spawn().context("cannot start java")?;
         let mut server = Self { child, address, home };
 
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         // While it starts, it may never answer a request: hence the short timeout of each.
         while !request(address, "srvr", Duration::from_secs(2))
             .is_ok_and(|answer| answer.starts_with("Zookeeper version"))
@@ -90,7 +90,7 @@ impl Genuine {
 impl Drop for Genuine {
     fn drop(&mut self) {
         if let Ok(Some(ended)) = self.child.try_wait() {
-            eprintln!("genuine ZooKeeper fell ({ended}); its log:\n{}", self.log());
+            eprintln!("genuine ZooKeeper has exited ({ended}); its log:\n{}", self.log());
         }
         // It has no data to lose, and may have exited by itself.
         let _ = self.child.kill();
@@ -102,12 +102,12 @@ impl Drop for Genuine {
 ///
 /// Errors: no connection, or no end of the answer within 60 s.
 pub fn four_letters(address: SocketAddr, word: &str) -> std::io::Result<String> {
-    request(address, word, PATIENCE)
+    request(address, word, TIMEOUT)
 }
 
-fn request(address: SocketAddr, word: &str, patience: Duration) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, patience)?;
-    stream.set_read_timeout(Some(patience))?;
+fn request(address: SocketAddr, word: &str, timeout: Duration) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(word.as_bytes())?;
     // ZooKeeper does not need this, but some servers read to the end before they answer.
     let _ = stream.shutdown(Shutdown::Write);

@@ -34,7 +34,7 @@ use crate::{
 
 /// Maximum time for a reply: it takes a millisecond, but longer on a machine that is busy with a
 /// build.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The xid of a fence; scripts don't use it.
 const FENCE: i32 = i32::MAX - 7;
@@ -225,7 +225,7 @@ impl Pair {
         let sockets = self.addresses.map(|address| {
             let socket = TcpStream::connect(address).expect("a server listens");
             socket.set_nodelay(true).expect("a socket takes it");
-            socket.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
+            socket.set_read_timeout(Some(TIMEOUT)).expect("a socket takes it");
             BufReader::new(socket)
         });
         self.links.push(Link {
@@ -594,7 +594,7 @@ impl Pair {
         let shape = if err == 0 { shape } else { Shape::Rest };
         match fields(shape, get.0) {
             Some(fields) => values.extend(fields),
-            None => values.push(("does not read".into(), Value::Data(Some(get.0.to_vec())))),
+            None => values.push(("undecodable".into(), Value::Data(Some(get.0.to_vec())))),
         }
         Message { what: format!("reply to {description}"), fields: values }
     }
@@ -650,7 +650,7 @@ impl Pair {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 let name = ["left", "right"][side];
                 panic!(
-                    "the {name} server sends nothing on connection {conn} for {PATIENCE:?}{}",
+                    "the {name} server sends nothing on connection {conn} for {TIMEOUT:?}{}",
                     self.transcript()
                 )
             }
@@ -680,7 +680,7 @@ impl Drop for Pair {
 /// Attaches a session on one server, closes it, and waits for the end of the connection.
 fn end_session(address: SocketAddr, session: &Session, side: usize) -> std::io::Result<()> {
     let mut socket = TcpStream::connect(address)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     let hello = Hello { session: Some(session.clone()), ..Hello::default() };
     socket.write_all(&hello.bytes(side).frame())?;
     socket.write_all(&Put::new().int(1).int(-11).frame())?;

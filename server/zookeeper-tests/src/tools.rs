@@ -17,10 +17,10 @@ pub struct Tools {
 }
 
 impl Tools {
-    /// Finds the tools. If they are missing, returns `None` and prints a sentence on stderr; in CI
+    /// Finds the tools. If they are missing, returns `None` and prints the reason on stderr; in CI
     /// it panics instead, because no test may be skipped.
     ///
-    /// Shape: `scratch` is cargo's folder for tests' files (`env!("CARGO_TARGET_TMPDIR")`), beside
+    /// `scratch` is cargo's folder for tests' files (`env!("CARGO_TARGET_TMPDIR")`), beside
     /// the folder of the tools.
     pub fn find(scratch: &str) -> Option<Self> {
         let home =

@@ -154,12 +154,11 @@ impl Set {
 
         let [document, schema, versions] =
             <[_; 3]>::try_from(answers).map_err(|_| other_answer())?;
-        let (mut entries, more) = match present(versions)? {
+        let (mut entries, mut more) = match present(versions)? {
             Some(Answer::Children { entries, more, .. }) => (entries, more),
             None => (Vec::new(), false),
             Some(_) => return Err(other_answer()),
         };
-        let mut more = more;
         while more {
             let after = entries.last().map(|entry| entry.name.clone()).unwrap_or_default();
             let call = self

@@ -74,8 +74,8 @@ pub(super) async fn explained<T>(
     let grants = format!("these grants for {}: {}", set.name, grants.join(", "));
     let Grant { permission, path } = &missing[0];
     let text = match proven_identities(&set.client).await.unwrap_or_default().last() {
-        Some(who) => format!(
-            "{who} needs {grants}. An administrator can add them, for example with `quorate access grant {who} {permission} {path}`"
+        Some(identity) => format!(
+            "{identity} needs {grants}. An administrator can add them, for example with `quorate access grant {identity} {permission} {path}`"
         ),
         None => format!("this needs {grants}. Connect with a token or a certificate that has them"),
     };

@@ -22,7 +22,7 @@ use super::{
     Target,
     member::MemberSettings,
     operate,
-    process::{Certainty, Process, Started},
+    process::{MembershipLease, Process, Started},
     worker::{Confirm, Exchange},
 };
 use crate::{
@@ -164,9 +164,9 @@ impl Joined {
     /// `Confirm::Worker`, it reads confirmations from standard input.
     async fn print_orders(mut self, confirm: Confirm) -> Outcome<u8> {
         let lines = (confirm == Confirm::Worker).then(tokio::io::stdin);
-        let through: Option<tokio::io::Sink> = None;
+        let passthrough: Option<tokio::io::Sink> = None;
         let output = self.globals.output();
-        let mut exchange = Exchange::new(output, confirm, tokio::io::stdout(), lines, through);
+        let mut exchange = Exchange::new(output, confirm, tokio::io::stdout(), lines, passthrough);
         output.remark("It is a member until this is interrupted (Ctrl-C).");
 
         let assignment = self.assignment.clone();
@@ -205,7 +205,7 @@ impl Joined {
     async fn run(mut self, command: &[OsString], confirm: Confirm) -> Outcome<u8> {
         let output = self.globals.output();
         let client = self.client.clone();
-        let mut certainty = Certainty { client: &client, loss: None };
+        let mut lease = MembershipLease { client: &client, loss: None };
         let token = self.membership.guard().token().to_string();
         let assignment = self.assignment.clone();
         let id = self.membership.id().to_owned();
@@ -216,7 +216,7 @@ impl Joined {
         ];
 
         let (mut process, orders, lines) =
-            match Process::start(output, command, &variables, &certainty).await {
+            match Process::start(output, command, &variables, &lease).await {
                 Ok(Started::Running(process, orders, lines)) => (process, orders, lines),
                 Ok(Started::Exited(code)) => {
                     self.end().await;
@@ -243,12 +243,12 @@ impl Joined {
             loop {
                 tokio::select! {
                     code = process.wait() => match code {
-                        Ok(None) => process.look(&certainty).await,
+                        Ok(None) => process.check_lease(&lease).await,
                         Ok(Some(code)) => break Ok(code),
                         Err(failure) => break Err(failure),
                     },
-                    loss = &mut lost, if certainty.loss.is_none() => {
-                        certainty.loss = Some(loss.unwrap_or(Loss::Session));
+                    loss = &mut lost, if lease.loss.is_none() => {
+                        lease.loss = Some(loss.unwrap_or(Loss::Session));
                     }
                     signal = self.signals.next() => match is_stopping(signal) {
                         true if self.drain && !std::mem::replace(&mut stop_requested, true) => {

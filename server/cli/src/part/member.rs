@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn supposed_members_use_the_names_of_the_group() {
+    fn assumed_members_use_the_names_of_the_group() {
         let mut group = Group { zones: vec!["a".into(), "b".into()], ..Group::default() };
         let settings: MemberSettings =
             "zone=b,rack=r9,tags=ssd,max=7".parse().expect("well-formed");

@@ -19,7 +19,7 @@ use crate::{
     exit::{Failure, Outcome},
     output::Output,
     recipes::{
-        child::{Danger, KEEPER, LOOK_EVERY, Lease, danger, deadline_ms, reason},
+        child::{Action, CHECK_EVERY, KEEPER, Lease, deadline_ms, reason, required_action},
         control::{Listener, ToKeeper, VARIABLE},
         keeper::exit_code,
         process_group::ProcessGroup,
@@ -27,12 +27,12 @@ use crate::{
 };
 
 /// Whether the membership is valid, and for how long that is certain.
-pub(super) struct Certainty<'a> {
+pub(super) struct MembershipLease<'a> {
     pub(super) client: &'a Client,
     pub(super) loss: Option<Loss>,
 }
 
-impl Lease for Certainty<'_> {
+impl Lease for MembershipLease<'_> {
     fn loss(&self) -> Option<Loss> {
         self.loss.clone()
     }
@@ -58,7 +58,7 @@ pub(super) struct Process {
     keeper: Child,
     control: ToKeeper,
     group: ProcessGroup,
-    look: Interval,
+    tick: Interval,
     warned: Option<Instant>,
 }
 
@@ -70,7 +70,7 @@ impl Process {
         output: Output,
         arguments: &[OsString],
         variables: &[(&str, String)],
-        certainty: &Certainty<'_>,
+        lease: &MembershipLease<'_>,
     ) -> Outcome<Started> {
         let failed =
             |error: io::Error| Failure::failed(format!("the command cannot be started: {error}"));
@@ -99,15 +99,15 @@ impl Process {
             control = listener.accept(pid) => control.map_err(failed)?,
             ended = keeper.wait() => return Ok(Started::Exited(exit_code(ended?))),
         };
-        control.set_deadline(deadline_ms(certainty, None)).await;
+        control.set_deadline(deadline_ms(lease, None)).await;
         let Some(group) = control.group().await else {
             return Ok(Started::Exited(exit_code(keeper.wait().await?)));
         };
 
-        let mut look = interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = interval(CHECK_EVERY);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let process =
-            Self { output, keeper, control, group: ProcessGroup::new(group), look, warned: None };
+            Self { output, keeper, control, group: ProcessGroup::new(group), tick, warned: None };
         Ok(Started::Running(Box::new(process), orders, lines))
     }
 
@@ -117,12 +117,12 @@ impl Process {
     }
 
     /// Waits until no process of the group is running any more, and returns the exit code of the
-    /// first one. Returns `None` when it is time to call [`look`](Self::look). Dropping the future
+    /// first one. Returns `None` when it is time to call [`Self::check_lease`]. Dropping the future
     /// loses nothing.
     pub(super) async fn wait(&mut self) -> Outcome<Option<u8>> {
         let status = tokio::select! {
             status = self.keeper.wait() => status?,
-            _ = self.look.tick() => return Ok(None),
+            _ = self.tick.tick() => return Ok(None),
         };
         if self.control.end().await.is_none() {
             // The keeper was killed, so nothing else would stop the worker at the deadline.
@@ -133,17 +133,17 @@ impl Process {
 
     /// Sends the worker SIGTERM if the membership is about to be lost, and sends the keeper the
     /// current deadline.
-    pub(super) async fn look(&mut self, certainty: &Certainty<'_>) {
-        if self.warned.is_none() && danger(certainty, None) != Danger::None {
+    pub(super) async fn check_lease(&mut self, lease: &MembershipLease<'_>) {
+        if self.warned.is_none() && required_action(lease, None) != Action::Continue {
             self.warned = Some(Instant::now());
-            let why = reason(certainty);
+            let why = reason(lease);
             self.output.remark(&format!(
                 "quorate: the membership is being lost: {why}; the worker gets SIGTERM"
             ));
             self.send(Signal::TERM);
         }
         self.control
-            .set_deadline(deadline_ms(certainty, self.warned.map(|warned| warned.elapsed())))
+            .set_deadline(deadline_ms(lease, self.warned.map(|warned| warned.elapsed())))
             .await;
     }
 }

@@ -121,7 +121,7 @@ pub(super) enum EventText {
 
 /// The simulated group, with the names of its members and resources.
 #[derive(Debug, Default)]
-pub(super) struct Stage {
+pub(super) struct SimulatedGroup {
     pub(super) problem: Problem,
     /// Numbers of the members by id, including lost members.
     members: BTreeMap<String, u16>,
@@ -134,7 +134,7 @@ pub(super) type Events = Vec<(Range<usize>, EventText)>;
 /// Parses a scenario.
 ///
 /// Errors: line, field, and what is wrong with it.
-pub(super) fn read(text: &str) -> Result<(Stage, Events), String> {
+pub(super) fn read(text: &str) -> Result<(SimulatedGroup, Events), String> {
     let scenario: Scenario = toml::from_str(text).map_err(|error| {
         let why = error.to_string().trim_end().to_owned();
         let is_event = why.contains("[[events]]") && why.contains("exactly 1");
@@ -148,24 +148,24 @@ pub(super) fn read(text: &str) -> Result<(Stage, Events), String> {
         ));
     }
 
-    let mut stage = Stage::default();
-    stage.names.dimensions.push("load".into());
-    stage.problem.moves_max = scenario.moves_max;
+    let mut simulated = SimulatedGroup::default();
+    simulated.names.dimensions.push("load".into());
+    simulated.problem.moves_max = scenario.moves_max;
     for resource in scenario.resources {
         let at = resource.span();
         let resource =
-            stage.resource(resource.into_inner()).map_err(|why| at_line(text, &at, &why))?;
-        stage.problem.resources.push(resource);
+            simulated.resource(resource.into_inner()).map_err(|why| at_line(text, &at, &why))?;
+        simulated.problem.resources.push(resource);
     }
     for members in scenario.members {
         let at = members.span();
         let members =
-            stage.members(members.into_inner()).map_err(|why| at_line(text, &at, &why))?;
-        stage.problem.members.extend(members);
+            simulated.members(members.into_inner()).map_err(|why| at_line(text, &at, &why))?;
+        simulated.problem.members.extend(members);
     }
 
     Ok((
-        stage,
+        simulated,
         scenario.events.into_iter().map(|event| (event.span(), event.into_inner())).collect(),
     ))
 }
@@ -196,7 +196,7 @@ impl EventText {
     }
 }
 
-impl Stage {
+impl SimulatedGroup {
     /// Converts an event for the planner, based on the current state of the group.
     ///
     /// Errors: the event names something that doesn't exist.
@@ -411,21 +411,23 @@ mod tests {
 
     #[test]
     fn events_name_members_and_zones_that_are_there() {
-        let (mut stage, _) = read(GOOD).expect("good");
-        assert_eq!(stage.events(EventText::Lose("a2".into())), Ok(vec![Event::Loss(2)]));
+        let (mut simulated, _) = read(GOOD).expect("good");
+        assert_eq!(simulated.events(EventText::Lose("a2".into())), Ok(vec![Event::Loss(2)]));
         assert_eq!(
-            stage.events(EventText::LoseZone("z".into())),
+            simulated.events(EventText::LoseZone("z".into())),
             Ok(vec![Event::ZoneLoss(vec![0, 1])])
         );
         assert!(
-            stage
+            simulated
                 .events(EventText::LoseZone("y".into()))
                 .expect_err("none")
                 .contains("there are z")
         );
-        assert!(stage.events(EventText::Drain("b".into())).expect_err("none").contains("a1, a2"));
+        assert!(
+            simulated.events(EventText::Drain("b".into())).expect_err("none").contains("a1, a2")
+        );
         assert_eq!(
-            stage.events(EventText::Restart("all".into())),
+            simulated.events(EventText::Restart("all".into())),
             Ok(vec![Event::Restart(1), Event::Restart(2)])
         );
     }

@@ -10,7 +10,7 @@ use quorate_client::recipes::assignment::planner::{self, Outcome as Result, Simu
 use serde_json::{Value, json};
 
 use super::{
-    scenario::{self, Stage, at_line},
+    scenario::{self, SimulatedGroup, at_line},
     show_rows,
 };
 use crate::{
@@ -32,13 +32,13 @@ unavailable: partitions that had no running member right after the event, until 
 moves: replicas that got another member; leader_moves: leaders that changed without a move
 unassigned: replicas without a member in the end; imbalance: load of the most loaded member, in % of its fair share";
 
-fn row(stage: &Stage, event: &str, outcomes: &[Result]) -> Value {
+fn row(simulated: &SimulatedGroup, event: &str, outcomes: &[Result]) -> Value {
     let sum = |number: fn(&Result) -> u32| outcomes.iter().map(number).sum::<u32>();
     let last = outcomes.last();
     let problems: Vec<String> = last.map_or_else(Vec::new, |last| {
         let text = |violation: &planner::Violation| {
             let planner::Violation { resource, rule, partitions, wanted, available } = violation;
-            let name = stage.resource_name(*resource);
+            let name = simulated.resource_name(*resource);
             format!(
                 "{name}: {} ({partitions} partitions, wanted {wanted}, available {available})",
                 rule.name()
@@ -49,7 +49,7 @@ fn row(stage: &Stage, event: &str, outcomes: &[Result]) -> Value {
 
     json!({
         "event": event,
-        "members": stage.problem.members.len(),
+        "members": simulated.problem.members.len(),
         "unavailable": outcomes.iter().map(|outcome| outcome.unavailable).max().unwrap_or(0),
         "moves": sum(|outcome| outcome.moves),
         "leader_moves": sum(|outcome| outcome.leader_moves),
@@ -80,17 +80,17 @@ pub(super) fn run(globals: &Globals, args: Simulate) -> Outcome {
     })?;
 
     let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
-    let (mut stage, events) = scenario::read(&text).map_err(wrong)?;
+    let (mut simulated, events) = scenario::read(&text).map_err(wrong)?;
 
-    let Simulation { start, end, .. } = simulate(&stage.problem, &[]);
-    stage.problem = end;
-    let mut rows = vec![row(&stage, "start", &[start])];
+    let Simulation { start, end, .. } = simulate(&simulated.problem, &[]);
+    simulated.problem = end;
+    let mut rows = vec![row(&simulated, "start", &[start])];
     for (at, event) in events {
         let name = event.describe();
-        let events = stage.events(event).map_err(|why| wrong(at_line(&text, &at, &why)))?;
-        let Simulation { outcomes, end, .. } = simulate(&stage.problem, &events);
-        stage.problem = end;
-        rows.push(row(&stage, &name, &outcomes));
+        let events = simulated.events(event).map_err(|why| wrong(at_line(&text, &at, &why)))?;
+        let Simulation { outcomes, end, .. } = simulate(&simulated.problem, &events);
+        simulated.problem = end;
+        rows.push(row(&simulated, &name, &outcomes));
     }
 
     let output = globals.output();

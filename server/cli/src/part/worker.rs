@@ -31,7 +31,7 @@ const LINE_MAX_BYTES: usize = 64 * 1024;
 
 /// Maximum number of unconfirmed orders of one partition to remember for the short form. Further
 /// ones need the long form.
-const OPEN_MAX: usize = 16;
+const UNCONFIRMED_MAX: usize = 16;
 
 /// Pause before a confirmation is repeated that didn't reach the cluster.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -78,12 +78,12 @@ impl Line {
 
 /// Orders that were sent to the worker and not confirmed yet, by partition, the oldest first.
 #[derive(Debug, Default)]
-struct Open(BTreeMap<(u32, String), VecDeque<Order>>);
+struct Unconfirmed(BTreeMap<(u32, String), VecDeque<Order>>);
 
-impl Open {
+impl Unconfirmed {
     fn add(&mut self, order: Order) {
         let orders = self.0.entry((order.partition, order.resource.clone())).or_default();
-        if orders.len() < OPEN_MAX {
+        if orders.len() < UNCONFIRMED_MAX {
             orders.push_back(order);
         }
     }
@@ -136,15 +136,16 @@ pub(super) struct Exchange<I, O, P> {
     /// The worker's standard output; `None` if the worker has closed it.
     lines: Option<O>,
     /// Where other lines of the worker go; `None` if nowhere, or if that was closed.
-    through: Option<P>,
+    passthrough: Option<P>,
     /// The order that is being sent to the worker, with the unsent rest of its line.
-    handing: Option<(Order, Vec<u8>)>,
-    open: Open,
+    sending: Option<(Order, Vec<u8>)>,
+    open: Unconfirmed,
     /// The beginning of a line that isn't complete yet.
     partial: Vec<u8>,
     /// Whether the current line is too long, and its beginning was already passed on.
     long: bool,
-    passing: Vec<u8>,
+    /// Output of the worker that is still to be passed on.
+    unforwarded: Vec<u8>,
     /// Orders that were carried out, but not reported to the cluster yet.
     confirmed: Vec<Order>,
 }
@@ -155,19 +156,19 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
         confirm: Confirm,
         orders: I,
         lines: Option<O>,
-        through: Option<P>,
+        passthrough: Option<P>,
     ) -> Self {
         Self {
             output,
             confirm,
             orders: Some(orders),
             lines,
-            through,
-            handing: None,
-            open: Open::default(),
+            passthrough,
+            sending: None,
+            open: Unconfirmed::default(),
             partial: Vec::new(),
             long: false,
-            passing: Vec::new(),
+            unforwarded: Vec::new(),
             confirmed: Vec::new(),
         }
     }
@@ -186,23 +187,27 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
                 return;
             }
 
-            let is_handing = self.handing.is_some();
+            let is_sending = self.sending.is_some();
+            let must_forward = !self.unforwarded.is_empty();
+            let can_read = !must_forward && self.lines.is_some();
             tokio::select! {
-                order = membership.next(), if !is_handing && self.orders.is_some() => {
+                order = membership.next(), if !is_sending && self.orders.is_some() => {
                     let Ok(Some(order)) = order else { return };
                     let mut line = serde_json::to_vec(&order).expect("orders are always serializable");
                     line.push(b'\n');
-                    self.handing = Some((order, line));
+                    self.sending = Some((order, line));
                 }
-                handed = hand(&mut self.orders, &mut self.handing), if is_handing => {
-                    let Some((order, _)) = self.handing.take().filter(|_| handed) else { continue };
+                is_sent = send_order(&mut self.orders, &mut self.sending), if is_sending => {
+                    let Some((order, _)) = self.sending.take().filter(|_| is_sent) else {
+                        continue;
+                    };
                     match self.confirm {
                         Confirm::Auto => self.confirmed.push(order),
                         Confirm::Worker => self.open.add(order),
                     }
                 }
-                () = pass(&mut self.through, &mut self.passing), if !self.passing.is_empty() => {}
-                read = read(&mut self.lines, &mut self.partial), if self.passing.is_empty() && self.lines.is_some() => {
+                () = forward(&mut self.passthrough, &mut self.unforwarded), if must_forward => {}
+                read = read(&mut self.lines, &mut self.partial), if can_read => {
                     self.take_lines(read);
                 }
             }
@@ -213,7 +218,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
     /// keep its output open; this doesn't wait for them.
     pub(super) async fn finish(&mut self) {
         loop {
-            pass(&mut self.through, &mut self.passing).await;
+            forward(&mut self.passthrough, &mut self.unforwarded).await;
             if self.lines.is_none() {
                 break;
             }
@@ -221,8 +226,8 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
                 timeout(FINAL_OUTPUT_TIMEOUT, read(&mut self.lines, &mut self.partial)).await;
             self.take_lines(more.unwrap_or(false));
         }
-        if let Some(through) = &mut self.through {
-            let _ = through.flush().await;
+        if let Some(passthrough) = &mut self.passthrough {
+            let _ = passthrough.flush().await;
         }
     }
 
@@ -242,7 +247,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
             self.take_line(rest);
         } else if self.long || rest.len() > LINE_MAX_BYTES {
             self.long |= !rest.is_empty();
-            self.passing.extend_from_slice(rest);
+            self.unforwarded.extend_from_slice(rest);
         } else {
             self.partial = rest.to_vec();
         }
@@ -250,7 +255,7 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
 
     fn take_line(&mut self, line: &[u8]) {
         match if self.long { Line::Other } else { Line::read(line) } {
-            Line::Other => self.passing.extend_from_slice(line),
+            Line::Other => self.unforwarded.extend_from_slice(line),
             Line::Confirms(_) if self.confirm == Confirm::Auto => {}
             Line::Confirms(confirmation) => match self.open.confirm(confirmation) {
                 Ok(order) => self.confirmed.push(order),
@@ -266,11 +271,11 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
 
 /// Writes the rest of an order's line. Returns `false` if the worker has closed its input and gets
 /// no more orders.
-async fn hand(
+async fn send_order(
     orders: &mut Option<impl AsyncWrite + Unpin>,
-    handing: &mut Option<(Order, Vec<u8>)>,
+    sending: &mut Option<(Order, Vec<u8>)>,
 ) -> bool {
-    let (Some(to), Some((_, line))) = (&mut *orders, handing) else { return false };
+    let (Some(to), Some((_, line))) = (&mut *orders, sending) else { return false };
     while !line.is_empty() {
         match to.write(line).await {
             Ok(written) if written > 0 => drop(line.drain(..written)),
@@ -286,16 +291,16 @@ async fn hand(
 }
 
 /// Writes the lines that are to be passed on. If that isn't possible any more, they are dropped.
-async fn pass(through: &mut Option<impl AsyncWrite + Unpin>, passing: &mut Vec<u8>) {
-    while !passing.is_empty() {
-        let Some(to) = through else { return passing.clear() };
-        match to.write(passing).await {
-            Ok(written) if written > 0 => drop(passing.drain(..written)),
-            _ => *through = None,
+async fn forward(passthrough: &mut Option<impl AsyncWrite + Unpin>, unforwarded: &mut Vec<u8>) {
+    while !unforwarded.is_empty() {
+        let Some(to) = passthrough else { return unforwarded.clear() };
+        match to.write(unforwarded).await {
+            Ok(written) if written > 0 => drop(unforwarded.drain(..written)),
+            _ => *passthrough = None,
         }
     }
-    if let Some(through) = through {
-        let _ = through.flush().await;
+    if let Some(passthrough) = passthrough {
+        let _ = passthrough.flush().await;
     }
 }
 
@@ -366,7 +371,7 @@ mod tests {
 
     #[test]
     fn the_short_form_confirms_the_oldest_order_of_the_partition() {
-        let mut open = Open::default();
+        let mut open = Unconfirmed::default();
         let orders = [
             order(OrderKind::Acquire, "orders", 17, 900),
             order(OrderKind::Release, "orders", 17, 900),
@@ -385,7 +390,7 @@ mod tests {
 
     #[test]
     fn an_order_that_is_written_back_settles_those_before_it() {
-        let mut open = Open::default();
+        let mut open = Unconfirmed::default();
         let acquire = order(OrderKind::Acquire, "a", 1, 9);
         let release = order(OrderKind::Release, "a", 1, 9);
         open.add(acquire);

@@ -197,9 +197,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Show { key, instance } => {
             let client = connect::reader(globals).await?;
             let state = client.barrier(&key).on(instance.name("barrier")).state().await?;
-            let meeting = state
-                .rendez_vous
-                .map(|meeting| json!({"waiting": meeting.waiting, "parties": meeting.parties}));
+            let rendezvous = state.rendez_vous.map(
+                |rendezvous| json!({"waiting": rendezvous.waiting, "parties": rendezvous.parties}),
+            );
             let double = state.double.map(|double| {
                 json!({
                     "entering": double.entering,
@@ -208,7 +208,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     "parties": double.parties,
                 })
             });
-            output.show(&json!({"rendez_vous": meeting, "double": double, "gate": state.gate, "latch": state.latch}))
+            output.show(&json!({"rendez_vous": rendezvous, "double": double, "gate": state.gate, "latch": state.latch}))
         }
     }
 }

@@ -41,7 +41,7 @@ use crate::{
 };
 
 /// How often to check whether the command may still run.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub(crate) const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// The name of the command that runs the keeper.
 pub(crate) const KEEPER: &str = "keeper";
@@ -135,8 +135,8 @@ pub(super) async fn run(
     };
     tokio::pin!(feed);
 
-    let mut look = interval(LOOK_EVERY);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = interval(CHECK_EVERY);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut warned = None::<Instant>;
     let mut killed = false;
     let mut stop = false;
@@ -158,19 +158,20 @@ pub(super) async fn run(
                 stop |= is_stopping(signal);
             }
             () = &mut feed => {}
-            _ = look.tick() => {
-                match (danger(lease, warned.map(|warned| warned.elapsed())), warned) {
-                    (Danger::None, _) | (Danger::Near, Some(_)) => {}
-                    (Danger::Near, None) => {
+            _ = tick.tick() => {
+                match (required_action(lease, warned.map(|at| at.elapsed())), warned) {
+                    (Action::Continue, _) | (Action::Terminate, Some(_)) => {}
+                    (Action::Terminate, None) => {
                         warned = Some(Instant::now());
                         let why = reason(lease);
-                        globals.output().remark(&format!("quorate: {what} is being lost: {why}; the command gets \
-                                                          SIGTERM"));
+                        globals.output().remark(&format!(
+                            "quorate: {what} is being lost: {why}; the command gets SIGTERM"
+                        ));
                         group.send(Signal::TERM);
                     }
-                    (Danger::Here, _) => kill(&group),
+                    (Action::Kill, _) => kill(&group),
                 }
-                keeper.set_deadline(deadline_ms(lease, warned.map(|warned| warned.elapsed()))).await;
+                keeper.set_deadline(deadline_ms(lease, warned.map(|at| at.elapsed()))).await;
             }
         }
     };
@@ -179,13 +180,15 @@ pub(super) async fn run(
         // Something else has killed the keeper, so this process has to stop the command.
         while group.is_running() {
             group.send(Signal::KILL);
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_EVERY).await;
         }
         return Ok(Ended { exit_code: exit_code(status), stop });
     };
 
     let status = ExitStatus::from_raw(end.status);
-    if status.signal() == Some(Signal::KILL.as_raw()) && danger(lease, None) == Danger::Here {
+    if status.signal() == Some(Signal::KILL.as_raw())
+        && required_action(lease, None) == Action::Kill
+    {
         // The keeper was faster, or this process was stopped. This call only prints the reason.
         kill(&group);
     }
@@ -204,23 +207,25 @@ pub(crate) fn deadline_ms(lease: &impl Lease, warned: Option<Duration>) -> u64 {
     now_ms().saturating_add(time_left)
 }
 
+/// What has to happen to the command.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Danger {
-    None,
+pub(crate) enum Action {
+    /// The command may continue.
+    Continue,
     /// The command should exit now.
-    Near,
+    Terminate,
     /// The command must be killed now.
-    Here,
+    Kill,
 }
 
 /// Returns whether the command has to stop. `warned`: how long ago it got SIGTERM.
-pub(crate) fn danger(lease: &impl Lease, warned: Option<Duration>) -> Danger {
+pub(crate) fn required_action(lease: &impl Lease, warned: Option<Duration>) -> Action {
     if time_to_kill(lease, warned).is_zero() {
-        Danger::Here
+        Action::Kill
     } else if lease.loss().is_some() || lease.time_left() <= lease.timeout() / 3 {
-        Danger::Near
+        Action::Terminate
     } else {
-        Danger::None
+        Action::Continue
     }
 }
 
@@ -255,17 +260,21 @@ mod tests {
     }
 
     #[test]
-    fn the_command_is_told_in_time_and_gone_before_the_deadline() {
+    fn the_command_is_warned_in_time_and_killed_before_the_deadline() {
         let one_second = Some(Duration::from_secs(1));
         let after_limit = Some(Duration::from_secs(4));
-        assert_eq!(danger(&Fixed(None, 8_000), None), Danger::None);
-        assert_eq!(danger(&Fixed(None, 3_000), None), Danger::Near);
-        assert_eq!(danger(&Fixed(None, 900), one_second), Danger::Here);
-        assert_eq!(danger(&Fixed(None, 8_000), one_second), Danger::None, "the connection is back");
-        assert_eq!(danger(&Fixed(Some(Loss::Session), 0), None), Danger::Here);
+        assert_eq!(required_action(&Fixed(None, 8_000), None), Action::Continue);
+        assert_eq!(required_action(&Fixed(None, 3_000), None), Action::Terminate);
+        assert_eq!(required_action(&Fixed(None, 900), one_second), Action::Kill);
+        assert_eq!(
+            required_action(&Fixed(None, 8_000), one_second),
+            Action::Continue,
+            "the connection is back"
+        );
+        assert_eq!(required_action(&Fixed(Some(Loss::Session), 0), None), Action::Kill);
         let taken = Fixed(Some(Loss::Taken("x".into())), 0);
-        assert_eq!(danger(&taken, None), Danger::Near);
-        assert_eq!(danger(&taken, one_second), Danger::Near, "time to end");
-        assert_eq!(danger(&taken, after_limit), Danger::Here);
+        assert_eq!(required_action(&taken, None), Action::Terminate);
+        assert_eq!(required_action(&taken, one_second), Action::Terminate, "time to end");
+        assert_eq!(required_action(&taken, after_limit), Action::Kill);
     }
 }

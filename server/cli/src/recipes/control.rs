@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_of_which_the_keeper_told_nothing_is_killed() {
+    async fn a_command_whose_group_the_keeper_has_not_sent_is_killed() {
         // Each `env` starts the next program in the same process, so that searches often meet it
         // during `execve`.
         for programs in (0..100).step_by(2) {

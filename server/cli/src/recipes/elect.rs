@@ -141,8 +141,10 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 let update = update.ok_or_else(|| Failure::failed("the watch has ended"))??;
 
                 if output.is_json() {
-                    let row = Row::new(output)
-                        .with("leader", update.leader.as_ref().map(|leader| led(output, leader)));
+                    let row = Row::new(output).with(
+                        "leader",
+                        update.leader.as_ref().map(|leader| leader_row(output, leader)),
+                    );
                     output.line(&row.with_payload("reason", update.reason.as_ref()).to_line())?;
                 } else {
                     let why = update
@@ -150,7 +152,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                         .map(|why| format!("  ({})", values::text(&why)))
                         .unwrap_or_default();
                     let who =
-                        update.leader.as_ref().map_or_else(|| "nobody leads".into(), described);
+                        update.leader.as_ref().map_or_else(|| "nobody leads".into(), describe);
                     output.record(&format!("{who}{why}"))?;
                 }
 
@@ -167,7 +169,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let candidates = election.candidates_as().await?;
             let candidates = candidates.iter().map(|waiting| candidate(output, waiting));
             let rows: Vec<Row> =
-                leader.iter().map(|leader| led(output, leader)).chain(candidates).collect();
+                leader.iter().map(|leader| leader_row(output, leader)).chain(candidates).collect();
             output.show(&rows)
         }
         Commands::Resign { key, reason, token, instance } => {
@@ -176,7 +178,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let deposed =
                 election(&client, &key, &instance).depose_as(reason, token.map(Zxid)).await;
             client.close().await;
-            output.show(&led(output, &deposed?))
+            output.show(&leader_row(output, &deposed?))
         }
     }
 }
@@ -185,7 +187,7 @@ fn election(client: &Client, key: &str, instance: &Instance) -> Election {
     client.election(key).on(instance.name("election"))
 }
 
-fn led(output: Output, leader: &Leader<Payload>) -> Row {
+fn leader_row(output: Output, leader: &Leader<Payload>) -> Row {
     let row = Row::new(output).with("state", "leads").with("id", &leader.holder);
     let row = row.with("session", id(leader.session.0)).with("token", id(leader.token.0));
     row.with("ordinal", leader.ordinal).with_payload("data", leader.data.as_ref())
@@ -197,7 +199,7 @@ fn candidate(output: Output, candidate: &Candidate<Payload>) -> Row {
     row.with_payload("data", candidate.data.as_ref()).with("priority", candidate.priority)
 }
 
-fn described(leader: &Leader<Payload>) -> String {
+fn describe(leader: &Leader<Payload>) -> String {
     let data =
         leader.data.as_ref().map(|data| format!(" {}", values::text(data))).unwrap_or_default();
     format!("{} leads{data}  token {}", leader.holder, leader.token)

@@ -168,7 +168,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 let line = if output.is_json() {
                     change_row(output, &change).to_line()
                 } else {
-                    described(&change)
+                    describe(&change)
                 };
                 output.record(&line)?;
                 remaining = remaining.map(|remaining| remaining - 1);
@@ -223,7 +223,7 @@ fn change_row(output: Output, change: &Change<Payload>) -> Row {
     }
 }
 
-fn described(change: &Change<Payload>) -> String {
+fn describe(change: &Change<Payload>) -> String {
     let member_text = |member: &Member<Payload>| {
         let meta = member
             .meta

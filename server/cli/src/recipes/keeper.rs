@@ -42,7 +42,7 @@ use crate::exit::{Exit, Failure, Outcome};
 use crate::parent;
 
 /// How often the keeper checks the deadline, the parent and the processes of the group.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// A job of a shell stops at once. A job without a shell doesn't stop at all, and then the command
 /// must continue.
@@ -120,8 +120,8 @@ async fn keep_for(
         group: ProcessGroup::new(child),
         end: None,
     };
-    let mut look = interval(LOOK_EVERY);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = interval(CHECK_EVERY);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
     loop {
         let closed = connection.is_closed();
@@ -138,7 +138,7 @@ async fn keep_for(
 
         keeper.follow_job();
         tokio::select! {
-            _ = look.tick() => {}
+            _ = tick.tick() => {}
             _ = children.recv() => {}
             _ = signals.next() => {}
             () = connection.changed(), if !closed => {}
@@ -319,7 +319,8 @@ async fn keep_alone(mut command: process::Command, mut signals: Signals) -> Outc
         tokio::select! {
             _ = children.recv() => {}
             _ = signals.next() => if parent::parent_is_gone() {
-                kill_process_group(rustix::process::getpgrp(), Signal::KILL).map_err(io::Error::from)?;
+                let group = rustix::process::getpgrp();
+                kill_process_group(group, Signal::KILL).map_err(io::Error::from)?;
             }
         }
     }

@@ -136,8 +136,8 @@ fn time_left(globals: &Globals, since: Instant) -> Option<Duration> {
 /// Converts the result of waiting. If the time limit was reached, the exit code is 1.
 fn waited<T>(result: Result<T, Error>, globals: &Globals, what: &str, next: &str) -> Outcome<T> {
     result.map_err(|error| {
-        let in_vain = matches!(error.code(), Code::OperationTimeout | Code::DeadlinePassed);
-        match globals.timeout.filter(|_| in_vain) {
+        let timed_out = matches!(error.code(), Code::OperationTimeout | Code::DeadlinePassed);
+        match globals.timeout.filter(|_| timed_out) {
             Some(Duration::ZERO) => Failure::failed(format!("{what}: not available now; {next}")),
             Some(timeout) => Failure::failed(format!("{what}: not within {timeout:?}; {next}")),
             None => error.into(),

@@ -370,7 +370,7 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
         ));
     }
     for method in descriptor.methods.iter().filter(|method| method.doc.is_empty()) {
-        warnings.push(format!("method {} says nothing of itself", method.name));
+        warnings.push(format!("method {} has no description", method.name));
     }
     for method in descriptor.methods.iter().filter(|method| method.read_only && method.may_park) {
         warnings.push(format!(
@@ -460,7 +460,8 @@ fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
     let mut entries = 0;
     for seed in args.first..args.first.saturating_add(args.seeds) {
         let run = subject.run(subject.scenario(seed), false);
-        (calls, entries) = (calls + run.calls, entries + run.entries);
+        calls += run.calls;
+        entries += run.entries;
         if run.violation.is_some() {
             globals.output().remark(&format!("seed {seed} fails; reducing it to a small one ..."));
             let small = subject.shrink(subject.scenario(seed), SHRINK_RUNS);

@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_moves_to_the_component_of_its_name_that_it_has_not() {
+    fn an_instance_moves_to_the_other_component_of_its_name() {
         let plugins = [
             plugin("a1", "a", "1"),
             plugin("a2", "a", "2"),

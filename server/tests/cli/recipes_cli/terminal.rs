@@ -9,10 +9,10 @@ use std::{
     time::Instant,
 };
 
-use super::{Stage, wait_for_exit};
+use super::{Setup, wait_for_exit};
 use crate::{
     dev::BINARY,
-    support::{PATIENCE, wait},
+    support::{TIMEOUT, wait},
 };
 
 const CTRL_C: &str = "\x03";
@@ -27,7 +27,7 @@ struct Shell {
 }
 
 impl Shell {
-    fn start(stage: &Stage) -> Self {
+    fn start(setup: &Setup) -> Self {
         let mut command = Command::new("script");
         // With `exec`, bash is the child of `script`, where `lends_terminal` looks for it. Nothing
         // depends on the shell, the terminal type or the ignored signals of the process that runs
@@ -36,7 +36,7 @@ impl Shell {
         command.args(["--quiet", "--flush", "--command", &shell, "/dev/null"]);
         command.env("SHELL", "/bin/sh").env("TERM", "dumb").env("HISTFILE", "");
         command
-            .env("QUORATE_ENDPOINTS", &stage.cluster.endpoints)
+            .env("QUORATE_ENDPOINTS", &setup.cluster.endpoints)
             .env("QUORATE", BINARY)
             .env_remove("QUORATE_AUTH");
 
@@ -90,7 +90,7 @@ impl Shell {
             let end = screen.find(text).map(|at| at + text.len());
             end.map(|end| drop(screen.drain(..end))).is_some()
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !is_shown() {
             assert!(
                 Instant::now() < deadline,
@@ -127,22 +127,22 @@ impl Drop for Shell {
 
 /// Returns a command that prints a text and then waits. `echo` followed by `sleep` has a race: if
 /// SIGINT arrives while `sh` is starting `sleep`, `sh` handles it only after `sleep` has ended.
-fn print_and_wait(stage: &Stage, text: &str) -> String {
-    let file = stage.file("printed");
+fn print_and_wait(setup: &Setup, text: &str) -> String {
+    let file = setup.file("printed");
     fs::write(&file, format!("{text}\n")).expect("writable");
     format!("tail -f {}", file.display())
 }
 
 #[test]
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    let mut shell = Shell::start(&stage);
+    let setup = Setup::new(&["--nodes", "1"]);
+    let mut shell = Shell::start(&setup);
 
     // Once alone, and once with input from a pipe.
     for prefix in ["", "echo | "] {
         shell.command(&format!(
             "{prefix}$QUORATE lock run a -- {}",
-            print_and_wait(&stage, "ready")
+            print_and_wait(&setup, "ready")
         ));
         shell.shows("ready");
         shell.press(CTRL_Z);
@@ -158,18 +158,18 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
 
     // The job is stopped for longer than its session timeout. Its command must be killed before
     // another client gets the lock.
-    let pid = stage.file("pid").display().to_string();
-    let next = stage.file("next").display().to_string();
+    let pid = setup.file("pid").display().to_string();
+    let next = setup.file("next").display().to_string();
     shell.command(&format!(
         "$QUORATE lock run a --ttl 2s -- sh -c 'echo $$ > {pid}; exec sleep 600'"
     ));
-    let command: i32 = stage.written("pid").parse().expect("a pid");
+    let command: i32 = setup.written("pid").parse().expect("a pid");
 
     shell.press(CTRL_Z);
     shell.shows("Stopped");
     let look = format!("if [ -d /proc/{command} ]; then echo both; else echo alone; fi > {next}");
-    assert_eq!(stage.code(&["lock", "run", "a", "--", "sh", "-c", &look]), Some(0));
-    assert_eq!(stage.text("next"), "alone");
+    assert_eq!(setup.code(&["lock", "run", "a", "--", "sh", "-c", &look]), Some(0));
+    assert_eq!(setup.text("next"), "alone");
 
     wait_for_exit(command);
     shell.command("fg");
@@ -180,13 +180,13 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
 
 #[test]
 fn a_script_can_ask_and_be_interrupted_after_a_command() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     let script = |name: &str, text: &str| {
-        fs::write(stage.file(name), text).expect("writable");
-        format!("sh {}", stage.file(name).display())
+        fs::write(setup.file(name), text).expect("writable");
+        format!("sh {}", setup.file(name).display())
     };
 
-    let mut shell = Shell::start(&stage);
+    let mut shell = Shell::start(&setup);
     shell.command(&script(
         "ask",
         "$QUORATE lock run a -- true\nprintf 'go on? '; read x; echo \"answer: $x\"\n",
@@ -199,7 +199,7 @@ fn a_script_can_ask_and_be_interrupted_after_a_command() {
     // killed.
     let killed =
         "$QUORATE lock run a -- /no/such/command\n$QUORATE lock run a -- sh -c 'kill -9 $$'\n";
-    let waiting = print_and_wait(&stage, "waiting");
+    let waiting = print_and_wait(&setup, "waiting");
     shell.command(&script("interrupt", &format!("{killed}{waiting}; echo not interrupted\n")));
     shell.shows("waiting");
     shell.press(CTRL_C);
@@ -209,8 +209,8 @@ fn a_script_can_ask_and_be_interrupted_after_a_command() {
 
 #[test]
 fn a_command_and_its_neighbours_can_read_from_the_terminal() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    let mut shell = Shell::start(&stage);
+    let setup = Setup::new(&["--nodes", "1"]);
+    let mut shell = Shell::start(&setup);
     let asks = "sh -c 'printf \"name\"\"? \"; read x; echo \"hello $x\"'";
 
     // Alone, in a script, and with input from a pipe.
@@ -230,7 +230,7 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
 
     // A pager that reads keys while the command runs.
     let pager = "sh -c 'read line; printf \"$line\"\"? \"; read x < /dev/tty; echo \"pager: $x\"; kill $(cat $PID_FILE)'";
-    let pid = stage.file("pid").display().to_string();
+    let pid = setup.file("pid").display().to_string();
     shell.command(&format!("export PID_FILE={pid}"));
     shell.command(&format!(
         "$QUORATE lock run a -- sh -c 'echo $$ > {pid}; echo more; exec sleep 600' | {pager}"
@@ -241,6 +241,6 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
     shell.command("echo pro''mpt");
     shell.shows("prompt");
     wait("the lock is free", || {
-        stage.cluster.json(&["lock", "show", "a"]) == serde_json::json!([])
+        setup.cluster.json(&["lock", "show", "a"]) == serde_json::json!([])
     });
 }

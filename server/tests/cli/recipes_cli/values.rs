@@ -12,7 +12,7 @@ use quorate_client::{
 };
 use serde_json::Value;
 
-use super::{Running, Stage};
+use super::{Running, Setup};
 use crate::dev::BINARY;
 
 const TEXTS: &[&str] = &[
@@ -35,9 +35,9 @@ const TEXTS: &[&str] = &[
 ];
 
 /// Runs a command with this standard input.
-fn run_with(stage: &Stage, arguments: &[&str], input: &[u8]) -> Output {
+fn run_with(setup: &Setup, arguments: &[&str], input: &[u8]) -> Output {
     let mut command = Command::new(BINARY);
-    command.args(["--endpoints", &stage.cluster.endpoints]).args(arguments);
+    command.args(["--endpoints", &setup.cluster.endpoints]).args(arguments);
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the binary runs");
     child.stdin.take().expect("piped").write_all(input).expect("it reads");
@@ -48,22 +48,22 @@ fn run_with(stage: &Stage, arguments: &[&str], input: &[u8]) -> Output {
 
 #[test]
 fn what_is_put_comes_back_byte_for_byte() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     let bytes = [b"\xff\xfe\0\n".as_slice(), b"caf\xe9"];
     for value in TEXTS.iter().map(|text| text.as_bytes()).chain(bytes) {
         let what = String::from_utf8_lossy(value);
-        run_with(&stage, &["queue", "put", "jobs", "-"], value);
-        let output = stage.cluster.run(&["queue", "take", "jobs", "--timeout", "30s", "--", "cat"]);
+        run_with(&setup, &["queue", "put", "jobs", "-"], value);
+        let output = setup.cluster.run(&["queue", "take", "jobs", "--timeout", "30s", "--", "cat"]);
         assert_eq!(output.stdout, value, "{what}: a command's input");
 
-        run_with(&stage, &["counter", "value", "set", "v", "-"], value);
+        run_with(&setup, &["counter", "value", "set", "v", "-"], value);
         assert_eq!(
-            stage.cluster.run(&["counter", "value", "get", "v", "--raw"]).stdout,
+            setup.cluster.run(&["counter", "value", "get", "v", "--raw"]).stdout,
             value,
             "{what}"
         );
         assert_eq!(
-            stage.cluster.run(&["counter", "value", "get", "v"]).stdout,
+            setup.cluster.run(&["counter", "value", "get", "v"]).stdout,
             [value, b"\n"].concat(),
             "{what}"
         );
@@ -71,49 +71,49 @@ fn what_is_put_comes_back_byte_for_byte() {
 
     // As an argument, and printed again.
     for text in TEXTS {
-        stage.cluster.json(&["queue", "put", "jobs", text]);
-        let output = stage.cluster.run(&["queue", "take", "jobs", "--timeout", "30s"]);
+        setup.cluster.json(&["queue", "put", "jobs", text]);
+        let output = setup.cluster.run(&["queue", "take", "jobs", "--timeout", "30s"]);
         assert_eq!(String::from_utf8_lossy(&output.stdout), format!("{text}\n"));
     }
 }
 
 #[test]
 fn metadata_and_reasons_are_shown_as_they_were_given() {
-    let stage = Stage::new(&["--nodes", "1"]);
+    let setup = Setup::new(&["--nodes", "1"]);
     let version = "12345678901234567890.10";
     let object = r#"{"b": 1.10, "a": 2}"#;
     for (command, meta) in [("lock", version), ("semaphore", object)] {
         let flags =
-            ["run", "a", "--meta", meta, "--", "sh", "-c", &stage.command_until_go_file(command)]
+            ["run", "a", "--meta", meta, "--", "sh", "-c", &setup.command_until_go_file(command)]
                 .map(str::to_owned);
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-        let running = Running::start(&stage.cluster, &[&[command][..], &flags].concat());
-        stage.written(command);
+        let running = Running::start(&setup.cluster, &[&[command][..], &flags].concat());
+        setup.written(command);
         let text =
-            String::from_utf8(stage.cluster.run(&[command, "show", "a"]).stdout).expect("text");
+            String::from_utf8(setup.cluster.run(&[command, "show", "a"]).stdout).expect("text");
         assert!(text.contains(meta), "{text}");
 
         // Programs get JSON with all digits.
         let json =
-            String::from_utf8(stage.cluster.run(&[command, "show", "a", "-o", "json"]).stdout)
+            String::from_utf8(setup.cluster.run(&[command, "show", "a", "-o", "json"]).stdout)
                 .expect("text");
         let expected = if command == "lock" { version } else { r#"{"a":2,"b":1.10}"# };
         assert!(json.contains(&format!("\"meta\":{expected}")), "{json}");
         assert!(serde_json::from_str::<Value>(&json).is_ok());
 
-        stage.go(command);
+        setup.go(command);
         assert_eq!(running.code(), Some(7));
     }
 }
 
 #[test]
-fn json_is_json_for_those_who_ask_for_it() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    assert!(stage.refused(2, &["queue", "put", "jobs", "--json", "{"]).contains("not JSON"));
+fn values_are_json_only_on_request() {
+    let setup = Setup::new(&["--nodes", "1"]);
+    assert!(setup.refused(2, &["queue", "put", "jobs", "--json", "{"]).contains("not JSON"));
     let take = |put: &[&str], flags: &[&str]| {
-        stage.cluster.json(&[&["queue", "put", "jobs"], put].concat());
+        setup.cluster.json(&[&["queue", "put", "jobs"], put].concat());
         let output =
-            stage.cluster.run(&[&["queue", "take", "jobs", "--timeout", "30s"], flags].concat());
+            setup.cluster.run(&[&["queue", "take", "jobs", "--timeout", "30s"], flags].concat());
         String::from_utf8(output.stdout).expect("text")
     };
     assert_eq!(take(&["--json", r#"{ "b": 1.10, "a": "x" }"#], &[]), "{\"a\":\"x\",\"b\":1.10}\n");
@@ -125,13 +125,13 @@ fn json_is_json_for_those_who_ask_for_it() {
 
 #[tokio::test]
 async fn programs_get_the_json_that_they_and_the_command_line_put() {
-    let stage = Stage::new(&["--nodes", "1"]);
-    let client = Client::connect(&stage.cluster.endpoints).await.expect("it answers");
+    let setup = Setup::new(&["--nodes", "1"]);
+    let client = Client::connect(&setup.cluster.endpoints).await.expect("it answers");
     let queue = client.queue("jobs");
     for text in TEXTS {
         // A value from the command line: programs get its meaning as JSON, and the bytes are
         // unchanged.
-        stage.cluster.json(&["queue", "put", "jobs", text]);
+        setup.cluster.json(&["queue", "put", "jobs", text]);
         let job = queue.take().await.expect("an item");
         let meaning = serde_json::from_str(text).unwrap_or(Value::Null);
         let meaning = if meaning.is_null() { json!(text) } else { meaning };
@@ -140,7 +140,7 @@ async fn programs_get_the_json_that_they_and_the_command_line_put() {
         job.ack().await.expect("ours");
         // A value from a program: an equal value is returned, and text stays text.
         for value in [meaning.clone(), json!(text), json!({"nested": meaning})] {
-            queue.put(Item::new(value.clone())).await.expect("room");
+            queue.put(Item::new(value.clone())).await.expect("there is space");
             let job = queue.take().await.expect("an item");
             assert_eq!(job.data(), &value);
             job.ack().await.expect("ours");

@@ -15,7 +15,7 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{PATIENCE, print_log};
+use crate::support::{TIMEOUT, print_log};
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -74,7 +74,7 @@ impl Serve {
 
     /// Waits for the first event in the log with this message, and returns it.
     pub fn wait_for(&mut self, message: &str) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(event) = self.events().into_iter().find(|event| event["message"] == message)
             {

@@ -15,7 +15,7 @@ use quorate_torture::cluster::{Cluster, NODES};
 use tokio::time::{Instant, sleep};
 
 use super::{NEW, unpack};
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// The commands that use a cluster and end by themselves, in an order in which most of them
 /// succeed.
@@ -123,8 +123,8 @@ async fn no_command_stops_nodes_of_05db317() -> Result<()> {
 /// Starts three nodes of a release, and upgrades the first one.
 async fn mixed_cluster(release: &str, dir: &Path) -> Result<Cluster> {
     let old = unpack(release, dir)?;
-    let mut cluster = Cluster::start_with(&old, dir, NODES, &[None; NODES], PATIENCE, &[]).await?;
-    Admin::new(&cluster.target())?.timeout(PATIENCE).standard_recipes().await?;
+    let mut cluster = Cluster::start_with(&old, dir, NODES, &[None; NODES], TIMEOUT, &[]).await?;
+    Admin::new(&cluster.target())?.timeout(TIMEOUT).standard_recipes().await?;
 
     cluster.kill(0)?;
     cluster.set_binary(0, Path::new(NEW));
@@ -200,7 +200,7 @@ fn run(cluster: &Cluster, dir: &Path, line: &str) -> Result<Output> {
 
 /// Repeats a command until it succeeds.
 async fn succeed(cluster: &Cluster, dir: &Path, line: &str) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let output = run(cluster, dir, line)?;
         if output.status.success() {

@@ -7,7 +7,7 @@ use quorate_torture::cluster::{Cluster, WITHOUT_RECIPES};
 use tokio::time::{Instant, sleep};
 
 use super::{NEW, output, unpack};
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// A recipe whose memory has a maximum. Its method `grow` asks for more.
 const CAPPED: &str =
@@ -19,7 +19,7 @@ async fn a_log_with_a_call_that_stopped_05db317_opens() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let old = unpack("05db317", dir.path())?;
     let mut cluster =
-        Cluster::start_with(&old, dir.path(), 1, &[None], PATIENCE, &WITHOUT_RECIPES).await?;
+        Cluster::start_with(&old, dir.path(), 1, &[None], TIMEOUT, &WITHOUT_RECIPES).await?;
     output(&old, &cluster, 0, &["create", "/before", "kept"])?;
     output(&old, &cluster, 0, &["recipe", "install", CAPPED])?;
     output(&old, &cluster, 0, &["recipe", "activate", "basic"])?;
@@ -27,7 +27,7 @@ async fn a_log_with_a_call_that_stopped_05db317_opens() -> Result<()> {
     let mut call = Command::new(&old);
     let mut call =
         call.args(["--endpoints", &cluster.endpoint(0), "call", "basic", "grow", "{}"]).spawn()?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while cluster.ended(0)?.is_none() && Instant::now() < deadline {
         sleep(Duration::from_millis(20)).await;
     }

@@ -31,7 +31,7 @@ use tonic::{Request, client::Grpc, transport::Endpoint};
 use tonic_prost::ProstCodec;
 
 use super::guarded;
-use crate::support::{PATIENCE, eventually};
+use crate::support::{TIMEOUT, eventually};
 
 /// Returns a client of the admin socket, when the cluster has grants.
 async fn operator(cluster: &LocalCluster) -> Result<Admin> {
@@ -58,7 +58,7 @@ async fn read_to_end(
             }
         }
     };
-    let code = timeout(PATIENCE, read).await.context("the stream is still open")??;
+    let code = timeout(TIMEOUT, read).await.context("the stream is still open")??;
     Ok((received, code))
 }
 
@@ -152,14 +152,14 @@ async fn a_recording_and_a_request_that_is_held_back_end_with_the_token() -> Res
         while recording.get_mut().message().await?.is_some() {}
         Ok::<_, tonic::Status>(())
     };
-    let ended = timeout(PATIENCE, end)
+    let ended = timeout(TIMEOUT, end)
         .await
-        .context("the recording goes on")?
+        .context("the recording continues")?
         .expect_err("it has a reason");
     ensure!(ended.message().contains("revoked"), "{ended}");
 
     let refused =
-        timeout(PATIENCE, held).await.context("the change still waits")??.expect_err("is refused");
+        timeout(TIMEOUT, held).await.context("the change still waits")??.expect_err("is refused");
     ensure!(refused.message().contains("revoked"), "{refused}");
     drop(release);
     Ok(())
@@ -175,7 +175,7 @@ async fn a_connection_that_is_registered_just_after_the_revocation_of_its_token_
     let connection = active
         .registry
         .connect(Proto::Native, String::new(), String::new(), revoked)
-        .expect("room");
+        .expect("there is space");
     eventually("it is closed", || async {
         connection.outbox.is_closed().then_some(()).ok_or("open")
     })
@@ -211,7 +211,7 @@ async fn status_of(
 
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        head.push(timeout(PATIENCE, socket.read_u8()).await??);
+        head.push(timeout(TIMEOUT, socket.read_u8()).await??);
     }
     Ok(String::from_utf8(head)?.lines().next().unwrap_or_default().to_owned())
 }
@@ -242,8 +242,8 @@ async fn a_revoked_certificate_is_refused_on_open_grpc_and_http_connections() ->
     let entries = bob.audit(1, true).await?;
     // After a refusal a client connects again, so a call without a permission has a connection of
     // its own.
-    let onlooker = Admin::new(&target)?;
-    onlooker.status().await?;
+    let bystander = Admin::new(&target)?;
+    bystander.status().await?;
 
     let connector = connector(&certificates, &files)?;
     let mut open = Vec::new();
@@ -262,7 +262,7 @@ async fn a_revoked_certificate_is_refused_on_open_grpc_and_http_connections() ->
     }
     assert_eq!(bob.access().await.map(drop).map_err(|error| error.code()), Err(Code::AuthFailed));
     assert_eq!(
-        onlooker.status().await.map(drop).map_err(|error| error.code()),
+        bystander.status().await.map(drop).map_err(|error| error.code()),
         Err(Code::AuthFailed)
     );
     assert_eq!(read_to_end(entries.boxed()).await?.1, Code::AuthFailed);

@@ -1,7 +1,7 @@
 //! A client for the native protocol that sends exactly the frames of a test, and returns those of
 //! the node.
 
-#![allow(unreachable_pub, dead_code)] // a module of several tests: no crate is above it, and none uses all of it
+#![allow(unreachable_pub, dead_code, reason = "each test uses its part of this module")]
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::codec::Framed;
 use tonic::transport::Endpoint;
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// The two protocols on the client port: plain frames, and a gRPC stream.
 #[derive(Clone, Copy, Debug)]
@@ -74,7 +74,7 @@ impl Raw {
     }
 
     pub async fn next(&mut self) -> Option<v1::ServerFrame> {
-        timeout(PATIENCE, self.replies.next()).await.expect("answers in time").flatten()
+        timeout(TIMEOUT, self.replies.next()).await.expect("answers in time").flatten()
     }
 
     /// Sends the requests in one frame, and returns their results.

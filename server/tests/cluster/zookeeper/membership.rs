@@ -13,9 +13,9 @@ use quorate_model::{Acl, Identity, Permissions, Stat};
 use quorate_server::testing::LocalCluster;
 use tokio::time::timeout;
 
-use super::{Flat, auth, get, set};
+use super::{IntoAnyhow, auth, get, set};
 use crate::support::{
-    PATIENCE,
+    TIMEOUT,
     raw::{Raw, Received},
 };
 
@@ -44,7 +44,7 @@ async fn config(address: &str, condition: impl Fn(&str) -> bool) -> Result<(Stri
 /// Returns the line for a node in `/zookeeper/config`.
 fn line(cluster: &LocalCluster, at: usize) -> Result<String> {
     let context = cluster.node(at)?.context();
-    let id = context.active().context("the node has no rooms")?.identity.node;
+    let id = context.active().context("the node is not active")?.identity.node;
     let peer = context.address().peer;
     let port: u16 = peer.rsplit(':').next().context("a port")?.parse()?;
     let election = quorate_tree::config::election_port(port);
@@ -52,7 +52,7 @@ fn line(cluster: &LocalCluster, at: usize) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_members_are_told_as_zookeeper_tells_them() -> Result<()> {
+async fn the_members_are_listed_as_zookeeper_lists_them() -> Result<()> {
     let mut cluster = LocalCluster::start(3).await?;
     let admin = Admin::new(&cluster.target())?;
     let lines = [line(&cluster, 0)?, line(&cluster, 1)?, line(&cluster, 2)?];
@@ -171,7 +171,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
     assert_eq!(
         text_and_version(raw.request(reconfig("", "77", "", before.1)).await?)?,
         before,
-        "a stranger that goes is nobody"
+        "removing an unknown member changes nothing"
     );
 
     // One of three nodes has failed. The two others are a quorum of three, but after the removal of
@@ -185,7 +185,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
         seen.id.0 == 3 && seen.silent.is_none_or(|silent| silent > Duration::from_secs(3))
     };
 
-    timeout(PATIENCE, async {
+    timeout(TIMEOUT, async {
         while !handle.membership().members.iter().any(is_silent) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -197,7 +197,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
+async fn reconfig_changes_the_members_and_returns_them() -> Result<()> {
     let (mut cluster, lines) = cluster_with_reconfig().await?;
     // The leader is removed. The request goes to another node.
     let removed = cluster.leader().await?;
@@ -246,10 +246,10 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
     assert_eq!(operator.request(auth("joe:pw")).await?, Ok(Response::Empty));
     assert_eq!(operator.request(reconfig(&join, "", "", -1)).await?, Err(-102));
 
-    raw.request(auth("joe:pw")).await?.flat()?;
+    raw.request(auth("joe:pw")).await?.into_anyhow()?;
     raw.request(Request::SetAcl { path: "/zookeeper/config".into(), acl, version: -1 })
         .await?
-        .flat()?;
+        .into_anyhow()?;
     let (text, more) = text_and_version(operator.request(reconfig(&join, "", "", less)).await?)?;
     let back = line(&cluster, removed)?;
     assert!(text.starts_with(&rest) && text.ends_with(&back) && more > less, "{text}");

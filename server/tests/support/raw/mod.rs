@@ -1,7 +1,7 @@
 //! A client for ZooKeeper's protocol that sends exactly the bytes of a test, and returns the
 //! replies.
 
-#![allow(unreachable_pub, dead_code)] // a module of several tests: no crate is above it, and none uses all of it
+#![allow(unreachable_pub, dead_code, reason = "each test uses its part of this module")]
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
@@ -16,7 +16,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 pub struct Raw {
     pub socket: TcpStream,
@@ -34,7 +34,7 @@ pub enum Received {
 }
 
 impl Raw {
-    pub async fn plug(address: &str) -> Result<Self> {
+    pub async fn dial(address: &str) -> Result<Self> {
         let socket = TcpStream::connect(address).await?;
         Ok(Self { socket, input: BytesMut::new(), xid: 0, session: 0, password: Bytes::new() })
     }
@@ -46,7 +46,7 @@ impl Raw {
 
     /// Opens or attaches a session.
     pub async fn hello(address: &str, session: i64, password: Bytes) -> Result<Self> {
-        let mut raw = Self::plug(address).await?;
+        let mut raw = Self::dial(address).await?;
         let request = ConnectRequest {
             timeout_ms: 30_000,
             session,
@@ -93,7 +93,7 @@ impl Raw {
             if let Some(frame) = take_frame(&mut self.input, 1 << 24)? {
                 return Ok(Some(frame));
             }
-            match timeout(PATIENCE, self.socket.read_buf(&mut self.input)).await? {
+            match timeout(TIMEOUT, self.socket.read_buf(&mut self.input)).await? {
                 Ok(0) => return Ok(None),
                 Ok(_) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => {

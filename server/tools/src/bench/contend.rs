@@ -23,14 +23,14 @@ use super::run::{Run, Tally};
 use crate::zookeeper::{Answer, Client, Target, error_text};
 
 /// Time limit for one answer, and for reconnecting.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects. Clients begin with different servers, so that they are spread over them.
 pub(super) async fn connect(hosts: &[String], number: usize) -> Outcome<Client> {
     let mut hosts = hosts.to_vec();
     let turn = number % hosts.len();
     hosts.rotate_left(turn);
-    Client::connect(Target { hosts, root: "/".into() }, Vec::new(), PATIENCE, PATIENCE).await
+    Client::connect(Target { hosts, root: "/".into() }, Vec::new(), TIMEOUT, TIMEOUT).await
 }
 
 /// The znode of the lock that a client uses.
@@ -55,7 +55,7 @@ pub(super) async fn run(run: &Run<'_>, number: usize, client: &mut Client, tally
             run.count(1);
         }
 
-        if lost && client.come_back().await.is_err() {
+        if lost && client.reconnect().await.is_err() {
             return;
         }
     }

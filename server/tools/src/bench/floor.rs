@@ -62,27 +62,27 @@ fn loopback() -> io::Result<f64> {
     let listener = TcpListener::bind(("127.0.0.1", 0))?;
     let address = listener.local_addr()?;
     let echo = std::thread::spawn(move || -> io::Result<()> {
-        let (mut there, _) = listener.accept()?;
-        there.set_nodelay(true)?;
+        let (mut server, _) = listener.accept()?;
+        server.set_nodelay(true)?;
         let mut message = [0; 64];
-        while there.read_exact(&mut message).is_ok() {
-            there.write_all(&message)?;
+        while server.read_exact(&mut message).is_ok() {
+            server.write_all(&message)?;
         }
         Ok(())
     });
 
-    let mut here = TcpStream::connect(address)?;
-    here.set_nodelay(true)?;
+    let mut client = TcpStream::connect(address)?;
+    client.set_nodelay(true)?;
     let mut message = [1; 64];
     let mut times = Vec::with_capacity(ROUND_TRIPS);
     for _ in 0..ROUND_TRIPS {
         let started = Instant::now();
-        here.write_all(&message)?;
-        here.read_exact(&mut message)?;
+        client.write_all(&message)?;
+        client.read_exact(&mut message)?;
         times.push(started.elapsed().as_secs_f64() * 1e6);
     }
 
-    drop(here);
+    drop(client);
     echo.join().map_err(|_| io::Error::other("the echo thread ended early"))??;
     Ok(median(times))
 }

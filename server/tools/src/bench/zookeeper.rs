@@ -188,7 +188,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
     let opening = mine.map(|client| LoadClient::open(run, client, &tally));
     let opened: Vec<Outcome<LoadClient<'_>>> =
         futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
-    let mut lanes = opened.into_iter().collect::<Outcome<Vec<_>>>()?;
+    let mut clients = opened.into_iter().collect::<Outcome<Vec<_>>>()?;
     let writer = match args.load {
         Load::Watch if part.is_writer() => Some(LoadClient::connect(run, 0, &tally).await?),
         _ => None,
@@ -201,7 +201,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         sleep(if args.load == Load::Hold { Duration::ZERO } else { REPLY_TIMEOUT }).await;
     };
     {
-        let loops: FuturesUnordered<_> = lanes.iter_mut().map(LoadClient::run).collect();
+        let loops: FuturesUnordered<_> = clients.iter_mut().map(LoadClient::run).collect();
         let writing = async {
             if let Some(mut writer) = writer {
                 writer.drive().await;
@@ -215,11 +215,11 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         }
     }
 
-    lanes.iter().for_each(LoadClient::count_missing);
+    clients.iter().for_each(LoadClient::count_missing);
     // Requests may still be open here. If a session can't be closed, the server closes it after its
     // timeout.
     let closing: FuturesUnordered<_> =
-        lanes.iter_mut().map(|lane| timeout(REPLY_TIMEOUT, lane.close())).collect();
+        clients.iter_mut().map(|client| timeout(REPLY_TIMEOUT, client.close())).collect();
     closing.count().await;
     Ok(tally.into_inner())
 }
@@ -311,19 +311,19 @@ impl<'a> LoadClient<'a> {
     /// Connects, and creates the znodes or sets the watches of the connection.
     async fn open(run: &'a Run<'a>, number: usize, tally: &'a RefCell<Tally>) -> Outcome<Self> {
         let started = Instant::now();
-        let mut lane = Self::connect(run, number, tally).await?;
+        let mut client = Self::connect(run, number, tally).await?;
         let args = run.args;
         match args.load {
             Load::Put | Load::Get | Load::Mixed => {
-                lane.slots = (0..args.outstanding).map(|slot| run.slot(number, slot)).collect();
-                for slot in 0..lane.slots.len() {
-                    let path = lane.slots[slot].clone();
-                    lane.push(op::CREATE, started, true, |out| {
+                client.slots = (0..args.outstanding).map(|slot| run.slot(number, slot)).collect();
+                for slot in 0..client.slots.len() {
+                    let path = client.slots[slot].clone();
+                    client.push(op::CREATE, started, true, |out| {
                         create_record(out, &path, &run.data)
                     });
                 }
             }
-            Load::Watch => lane.push(op::ADD_WATCH, started, true, |out| {
+            Load::Watch => client.push(op::ADD_WATCH, started, true, |out| {
                 put::text(out, &run.watched());
                 out.put_i32(add_watch::PERSISTENT);
             }),
@@ -333,7 +333,7 @@ impl<'a> LoadClient<'a> {
                     let name = (number as u64 * u64::from(args.watches) + u64::from(watch))
                         % u64::from(args.parents);
                     let path = format!("{}/{name}", run.root);
-                    lane.push(op::EXISTS, Instant::now(), true, |out| {
+                    client.push(op::EXISTS, Instant::now(), true, |out| {
                         put::text(out, &path);
                         put::bool(out, true);
                     });
@@ -343,10 +343,10 @@ impl<'a> LoadClient<'a> {
         }
 
         let prepared = timeout(3 * REPLY_TIMEOUT, async {
-            while !lane.sent.is_empty() {
-                lane.connection.exchange().await?;
-                while let Some(header) = lane.connection.take_header()? {
-                    let sent = lane.expected(header.xid)?;
+            while !client.sent.is_empty() {
+                client.connection.exchange().await?;
+                while let Some(header) = client.connection.take_header()? {
+                    let sent = client.expected(header.xid)?;
                     // A watch also works if its znode doesn't exist yet.
                     if header.error != 0 && args.load != Load::Hold {
                         return Err(io::Error::other(error_text(header.error)));
@@ -361,11 +361,11 @@ impl<'a> LoadClient<'a> {
         prepared.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(|error| {
             Failure::failed(format!(
                 "{}: connection {number} cannot be prepared: {error}",
-                run.hosts[lane.host]
+                run.hosts[client.host]
             ))
         })?;
 
-        Ok(lane)
+        Ok(client)
     }
 
     fn push(&mut self, op: i32, at: Instant, counts: bool, body: impl FnOnce(&mut BytesMut)) {
@@ -392,20 +392,20 @@ impl<'a> LoadClient<'a> {
 
     /// Sends requests until the run ends. Reconnects after a lost connection.
     async fn drive(&mut self) {
-        while let Err(error) = self.full().await {
+        while let Err(error) = self.keep_requests_open().await {
             if self.run.measuring() {
                 let mut tally = self.tally.borrow_mut();
                 self.sent.iter().filter(|sent| sent.counts).for_each(|_| tally.failed(&error));
             }
             self.sent.clear();
-            if !self.come_back().await {
+            if !self.reconnect().await {
                 return;
             }
         }
     }
 
     /// Connects to the next server with the same session. Returns `false` when the run has ended.
-    async fn come_back(&mut self) -> bool {
+    async fn reconnect(&mut self) -> bool {
         while self.run.running() {
             self.host = (self.host + 1) % self.run.hosts.len();
             match timeout(
@@ -427,7 +427,7 @@ impl<'a> LoadClient<'a> {
         false
     }
 
-    async fn full(&mut self) -> io::Result<()> {
+    async fn keep_requests_open(&mut self) -> io::Result<()> {
         let now = Instant::now();
         for _ in 0..self.run.args.outstanding {
             if self.sends_more() {
@@ -537,8 +537,11 @@ impl<'a> LoadClient<'a> {
                 return;
             }
             // Short enough to notice the end of the run, and long enough to cost nothing.
-            let Ok(exchanged) =
-                timeout(self.third().min(Duration::from_secs(1)), self.connection.exchange()).await
+            let Ok(exchanged) = timeout(
+                self.ping_interval().min(Duration::from_secs(1)),
+                self.connection.exchange(),
+            )
+            .await
             else {
                 self.connection.push(xid::PING, op::PING, |_| {});
                 continue;
@@ -567,7 +570,7 @@ impl<'a> LoadClient<'a> {
     async fn keep_alive(&mut self) {
         self.connection.push(xid::PING, op::PING, |_| {});
         loop {
-            match timeout(self.third(), self.connection.exchange()).await {
+            match timeout(self.ping_interval(), self.connection.exchange()).await {
                 Ok(Ok(())) => while let Ok(Some(_)) = self.connection.take_header() {},
                 Ok(Err(error)) => return self.tally.borrow_mut().failed(error),
                 Err(_) => self.connection.push(xid::PING, op::PING, |_| {}),
@@ -576,7 +579,7 @@ impl<'a> LoadClient<'a> {
     }
 
     /// A third of the session timeout, the interval at which an idle session sends pings.
-    fn third(&self) -> Duration {
+    fn ping_interval(&self) -> Duration {
         Duration::from_millis(u64::from(self.session.timeout_ms.unsigned_abs()) / 3)
     }
 

@@ -27,7 +27,7 @@ use super::{
     Args, Job,
     pass::{Findings, Pass},
     plan,
-    record::{Note, Phase},
+    record::{Phase, Record},
     source::Source,
 };
 
@@ -39,7 +39,7 @@ const SWEEP_WITHOUT_WATCH: Duration = Duration::from_secs(5);
 
 /// A sweep sends the source a request for each znode. The pause after it lasts at least this many
 /// times as long.
-const REST: u32 = 4;
+const PAUSE_FACTOR: u32 = 4;
 
 /// How often to start again because another client has written to the target.
 const ATTEMPTS: u32 = 3;
@@ -110,22 +110,23 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     result
 }
 
-/// Acquires the lock of the migration. Then writes the note, or checks that the existing one is for
-/// the same migration.
+/// Acquires the lock of the migration. Then writes the record, or checks that the existing one is
+/// for the same migration.
 ///
 /// Errors: Conflict.
 async fn begin(globals: &Globals, job: &Job, client: &Client) -> Outcome {
-    job.note.lock(globals, client).await?;
-    match job.note.read(client).await? {
-        Some(note) => note.check_same_migration(&job.note)?,
+    job.record.lock(globals, client).await?;
+    match job.record.read(client).await? {
+        Some(record) => record.check_same_migration(&job.record)?,
         None => {
-            if let Some(path) =
-                plan::first_existing_path(client, &job.note.at).await?.filter(|_| !job.note.merge)
+            if let Some(path) = plan::first_existing_path(client, &job.record.at)
+                .await?
+                .filter(|_| !job.record.merge)
             {
-                return Err(plan::target_occupied_error(&job.note.at, &path));
+                return Err(plan::target_occupied_error(&job.record.at, &path));
             }
-            job.note.write(client).await?;
-            if let Some(parent) = path::parent_of(&job.note.at).filter(|parent| *parent != "/") {
+            job.record.write(client).await?;
+            if let Some(parent) = path::parent_of(&job.record.at).filter(|parent| *parent != "/") {
                 client.ensure_path(parent).await?;
             }
         }
@@ -189,7 +190,7 @@ async fn follow(
 
         bar.finish_and_clear();
         if !done.copied.replace(true) {
-            Note { phase: Phase::Copied, ..job.note.clone() }.write(client).await?;
+            Record { phase: Phase::Copied, ..job.record.clone() }.write(client).await?;
             let next = if args.once { "" } else { "; following the changes, until interrupted" };
             globals.output().remark(&format!("{} znodes copied{next}", done.znodes.get()));
             for (path, why) in found.unreadable.iter().chain(&found.stuck).take(super::SHOWN_MAX) {
@@ -197,12 +198,12 @@ async fn follow(
             }
         }
         if args.once {
-            return found.carried();
+            return found.check_all_copied();
         }
 
         attempts = 0;
         let pause = if watching { args.sweep } else { args.sweep.min(SWEEP_WITHOUT_WATCH) };
-        let sweep_at = Instant::now() + pause.max(begun.elapsed() * REST);
+        let sweep_at = Instant::now() + pause.max(begun.elapsed() * PAUSE_FACTOR);
         loop {
             let left = sweep_at.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -215,7 +216,7 @@ async fn follow(
             }
             let Ok(paths) = events(pass.source, left).await else {
                 globals.output().remark("the source's connection is lost; connecting again");
-                pass.source.come_back().await?;
+                pass.source.reconnect().await?;
                 break;
             };
 

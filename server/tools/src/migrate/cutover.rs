@@ -23,7 +23,7 @@ use serde_json::json;
 use super::{
     Args, Job, SHOWN_MAX, copy,
     pass::{Difference, Findings, Pass, STATS, Seen},
-    record::{Note, Phase},
+    record::{Phase, Record},
     source::Source,
 };
 
@@ -32,17 +32,17 @@ use super::{
 /// Errors: Conflict if anything differs; Denied or Conflict for znodes that can't be copied.
 pub(super) async fn verify(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let client = connect::reader(globals).await?;
-    let begun = job.note.read(&client).await?;
+    let begun = job.record.read(&client).await?;
     if begun.is_none() {
         let text =
-            format!("no migration to {} was begun; begin with --plan and --copy", job.note.at);
+            format!("no migration to {} was begun; begin with --plan and --copy", job.record.at);
         return Err(Failure::new(Exit::NotFound, text));
     }
     let mut source = Source::connect(globals, job, args.patience).await?;
     let (found, _) = compare(globals, job, &mut source, &client, false).await?;
     source.close().await;
     show_findings(globals, &found)?;
-    settled(&found)
+    check_equal(&found)
 }
 
 /// Switches to this cluster.
@@ -57,12 +57,12 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
 }
 
 async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -> Outcome {
-    job.note.lock(globals, client).await?;
-    match job.note.read(client).await? {
-        Some(note) => note.check_same_migration(&job.note)?,
+    job.record.lock(globals, client).await?;
+    match job.record.read(client).await? {
+        Some(record) => record.check_same_migration(&job.record)?,
         None => {
             let text =
-                format!("nothing was copied to {}; begin with --plan and --copy", job.note.at);
+                format!("nothing was copied to {}; begin with --plan and --copy", job.record.at);
             return Err(Failure::new(Exit::NotFound, text));
         }
     }
@@ -70,7 +70,7 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
     let mut source = Source::connect(globals, job, args.patience).await?;
     let watching = source.watch(&job.source.root).await?;
     let (found, seen) = compare(globals, job, &mut source, client, true).await?;
-    found.carried()?;
+    found.check_all_copied()?;
 
     globals.output().remark(&format!(
         "checking for {} s whether the source still changes",
@@ -84,14 +84,14 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
     if found.different > 0 {
         show_findings(globals, &found)?;
     }
-    settled(&found)?;
+    check_equal(&found)?;
     if let Some(path) = watch_for_change(job, &mut source, watching, &seen, Duration::ZERO).await? {
         return Err(still_changes(&path));
     }
 
     // Last, so that no quota can prevent an earlier step.
     let quotas = set_quotas(globals, job, &mut source, client).await?;
-    Note { phase: Phase::CutOver, ..job.note.clone() }.write(client).await?;
+    Record { phase: Phase::CutOver, ..job.record.clone() }.write(client).await?;
     source.close().await;
 
     let endpoints = context::endpoints(globals)?;
@@ -104,14 +104,14 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
             "different": 0,
             "cut_over": true,
             "endpoints": endpoints,
-            "at": job.note.at,
+            "at": job.record.at,
         }));
     }
 
-    let chroot = if job.note.at == "/" {
+    let chroot = if job.record.at == "/" {
         String::new()
     } else {
-        format!(" and {} behind them", job.note.at)
+        format!(" and {} behind them", job.record.at)
     };
     output.line(&format!(
         "{} znodes with {} bytes are equal on both sides; this cluster leads from now on.\nNext:\n  1. Give clients \
@@ -169,7 +169,7 @@ async fn watch_for_change(
                 Ok(paths) if paths.is_empty() => break,
                 Ok(paths) => paths,
                 Err(_) => {
-                    source.come_back().await?;
+                    source.reconnect().await?;
                     continue;
                 }
             };
@@ -224,14 +224,15 @@ async fn set_quotas(
     let quotas = source.quotas(job).await?;
     let mut set = 0;
     for (path, text) in &quotas {
-        let Some(place) = job.place(path).filter(|place| place != "/") else {
+        let Some(target_path) = job.target_path(path).filter(|target_path| target_path != "/")
+        else {
             globals
                 .output()
                 .remark(&format!("the quota of {path} is left behind: the root has none here"));
             continue;
         };
 
-        let home = format!("/zookeeper/quota{place}");
+        let home = format!("/zookeeper/quota{target_path}");
         client.ensure_path(&home).await?;
         let limits = format!("{home}/zookeeper_limits");
         let stats = format!("{home}/zookeeper_stats");
@@ -243,13 +244,13 @@ async fn set_quotas(
         client.multi(steps).await?;
         set += 1;
 
-        let quota = client.quota(&place).await?;
+        let quota = client.quota(&target_path).await?;
         let over = |used: u64, limit: Option<u64>| limit.is_some_and(|limit| used > limit);
         if over(quota.count, quota.limits.count_hard) || over(quota.bytes, quota.limits.bytes_hard)
         {
             globals.output().remark(&format!(
-                "{place} is above its hard quota, which this cluster always enforces: nothing can be added there; see \
-                 `quorate quota ls {place}`"
+                "{target_path} is above its hard quota, which this cluster always enforces: nothing can be added there; see \
+                 `quorate quota ls {target_path}`"
             ));
         }
     }
@@ -280,8 +281,8 @@ fn show_findings(globals: &Globals, found: &Findings) -> Outcome {
     Ok(())
 }
 
-fn settled(found: &Findings) -> Outcome {
-    found.carried()?;
+fn check_equal(found: &Findings) -> Outcome {
+    found.check_all_copied()?;
     match found.different {
         0 => Ok(()),
         count => Err(Failure::new(

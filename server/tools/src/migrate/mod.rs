@@ -9,8 +9,9 @@
 //! | `--cutover` | copies the last changes, compares, names the next steps; refused if anything differs | `cutover.rs` |
 //!
 //! All steps use the same comparison (`pass.rs`): a copy is a comparison that removes the
-//! differences. So every step can be repeated after any interruption. The only state is a note
-//! about the migration (`record.rs`), which is a znode of this cluster, so any machine can continue.
+//! differences. So every step can be repeated after any interruption. The only state is a record
+//! about the migration (`record.rs`), which is a znode of this cluster, so any machine can
+//! continue.
 //!
 //! The source is accessed over ZooKeeper's own protocol (`source.rs`) and is only read. Not here:
 //! sessions and their ephemeral znodes (clients create them again), zxids, versions and times of
@@ -34,7 +35,7 @@ use quorate_cli::{
 use quorate_model::path;
 
 use crate::zookeeper;
-use record::Note;
+use record::Record;
 
 /// Paths to show for each kind of finding; the others are counted. JSON output has ten times as
 /// many.
@@ -123,7 +124,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 #[derive(Clone, Debug)]
 struct Job {
     source: zookeeper::Target,
-    note: Note,
+    record: Record,
 }
 
 impl Job {
@@ -156,20 +157,20 @@ impl Job {
 
         let mut skip = args.skip.clone();
         skip.sort();
-        let note = Note {
+        let record = Record {
             source: source.to_string(),
             at: args.at.clone(),
             merge: args.merge,
             skip,
             containers: args.container.clone(),
             ttls,
-            ..Note::default()
+            ..Record::default()
         };
-        Ok(Self { source, note })
+        Ok(Self { source, record })
     }
 
     /// Returns the path in this cluster for a path of the source; `None` if it isn't copied.
-    fn place(&self, source: &str) -> Option<String> {
+    fn target_path(&self, source: &str) -> Option<String> {
         if !path::is_under(source, &self.source.root) {
             return None;
         }
@@ -177,7 +178,7 @@ impl Job {
             "/" => source,
             root => &source[root.len()..],
         };
-        Some(match (self.note.at.as_str(), below) {
+        Some(match (self.record.at.as_str(), below) {
             (at, "" | "/") => at.to_owned(),
             ("/", below) => below.to_owned(),
             (at, below) => format!("{at}{below}"),
@@ -187,7 +188,7 @@ impl Job {
     /// Whether a path of the source is left out, because it belongs to the servers or by --skip.
     fn left_out(&self, source: &str) -> bool {
         path::is_under(source, "/zookeeper")
-            || self.note.skip.iter().any(|skipped| path::is_under(source, skipped))
+            || self.record.skip.iter().any(|skipped| path::is_under(source, skipped))
     }
 }
 
@@ -197,7 +198,10 @@ mod tests {
 
     fn job(source: &str, at: &str) -> Job {
         let source = zookeeper::Target::parse(source).expect("well-formed");
-        Job { source, note: Note { at: at.into(), skip: vec!["/b/c".into()], ..Note::default() } }
+        Job {
+            source,
+            record: Record { at: at.into(), skip: vec!["/b/c".into()], ..Record::default() },
+        }
     }
 
     #[test]
@@ -212,7 +216,11 @@ mod tests {
             ("h:1/a", "/x", "/a/b", Some("/x/b")),
             ("h:1/a", "/x", "/ab", None),
         ] {
-            assert_eq!(job(source, at).place(path).as_deref(), placed, "{source} {at} {path}");
+            assert_eq!(
+                job(source, at).target_path(path).as_deref(),
+                placed,
+                "{source} {at} {path}"
+            );
         }
     }
 

@@ -21,7 +21,7 @@ use serde::Serialize;
 use super::{
     Job,
     source::{Found, Source, Znode, created},
-    target::{self, There, Writer},
+    target::{self, TargetZnode, Writer},
 };
 
 /// Znodes that are compared together. There can't be many more, because each value can have a MiB.
@@ -93,7 +93,7 @@ impl Findings {
     ///
     /// Errors: Denied for znodes that can't be read, Conflict for those that this cluster can't
     /// store, naming the first.
-    pub(super) fn carried(&self) -> Outcome {
+    pub(super) fn check_all_copied(&self) -> Outcome {
         if let Some((path, why)) = self.unreadable.first_key_value() {
             let text = format!(
                 "{} znodes of the source cannot be read, the first is {path}: {why}; add --auth with a credential \
@@ -167,7 +167,7 @@ impl Pass<'_> {
             let mut changed = BTreeSet::new();
             let mut deleted = Vec::new();
             for (path, stat) in some.iter().zip(&stats) {
-                if self.job.left_out(path) || self.job.place(path).is_none() {
+                if self.job.left_out(path) || self.job.target_path(path).is_none() {
                     continue;
                 }
                 match (
@@ -229,8 +229,8 @@ impl Pass<'_> {
             self.seen.remove(path);
         }
 
-        if let Some(place) = self.job.place(path) {
-            Writer::new(self.client).delete_tree(&place).await?;
+        if let Some(target_path) = self.job.target_path(path) {
+            Writer::new(self.client).delete_tree(&target_path).await?;
         }
         Ok(true)
     }
@@ -249,20 +249,22 @@ impl Pass<'_> {
             let paths: Vec<String> = chunk.iter().map(|(path, _)| path.clone()).collect();
             let found = self.source.read(self.job, &paths).await?;
 
-            let places: Vec<String> =
-                paths.iter().map(|path| self.job.place(path).unwrap_or_default()).collect();
+            let target_paths: Vec<String> =
+                paths.iter().map(|path| self.job.target_path(path).unwrap_or_default()).collect();
             let present: Vec<String> = chunk
                 .iter()
-                .zip(&places)
+                .zip(&target_paths)
                 .filter(|((_, absent), _)| !absent)
-                .map(|(_, place)| place.clone())
+                .map(|(_, target_path)| target_path.clone())
                 .collect();
-            let mut there = target::read(self.client, &present).await?.into_iter();
+            let mut existing = target::read(self.client, &present).await?.into_iter();
 
-            for (((path, absent), place), found) in chunk.into_iter().zip(&places).zip(found) {
-                let there = if absent { None } else { there.next().flatten() };
+            for (((path, absent), target_path), found) in
+                chunk.into_iter().zip(&target_paths).zip(found)
+            {
+                let existing = if absent { None } else { existing.next().flatten() };
                 let znode = match found {
-                    Found::Here(znode) => znode,
+                    Found::Present(znode) => znode,
                     Found::Unreadable(why) => {
                         findings.unreadable.insert(path, why);
                         continue;
@@ -274,30 +276,37 @@ impl Pass<'_> {
                                 format!("{path} is gone from the source"),
                             ));
                         }
-                        if there.is_some_and(|there| there.stat.ephemeral_owner.0 == 0) {
-                            self.extra(&path, place, &mut writer, &mut findings).await?;
+                        if existing.is_some_and(|existing| existing.stat.ephemeral_owner.0 == 0) {
+                            self.extra(&path, target_path, &mut writer, &mut findings).await?;
                         }
                         continue;
                     }
                 };
 
-                if let Some(why) = znode.obstacle(place) {
+                if let Some(why) = znode.obstacle(target_path) {
                     findings.stuck.insert(path, why);
                     continue;
                 }
                 findings.znodes += 1;
                 findings.bytes += znode.data.as_ref().map_or(0, |data| data.len() as u64);
-                self.compare_one(&path, place, &znode, there.as_ref(), &mut writer, &mut findings)
-                    .await?;
+                self.compare_one(
+                    &path,
+                    target_path,
+                    &znode,
+                    existing.as_ref(),
+                    &mut writer,
+                    &mut findings,
+                )
+                .await?;
 
-                let counted = there.as_ref().map_or(0, |there| created(&there.stat));
+                let counted = existing.as_ref().map_or(0, |existing| created(&existing.stat));
                 if znode.created()
                     > counted.max(if self.write { znode.children.len() as u32 } else { 0 })
                 {
-                    counters.push((path.clone(), place.clone(), znode.created(), counted));
+                    counters.push((path.clone(), target_path.clone(), znode.created(), counted));
                 }
 
-                let absent = there.is_none();
+                let absent = existing.is_none();
                 for name in znode.children.iter().rev() {
                     let child = path::join(&path, name);
                     if below == Below::All || !self.seen.contains_key(&child) {
@@ -310,10 +319,13 @@ impl Pass<'_> {
         }
 
         // After the children, because creating a child raises the counter, too.
-        for (path, place, source, cluster) in counters {
+        for (path, target_path, source, cluster) in counters {
             if self.write {
                 writer
-                    .step(&place, Step::RaiseCounter { path: place.clone(), created: source })
+                    .step(
+                        &target_path,
+                        Step::RaiseCounter { path: target_path.clone(), created: source },
+                    )
                     .await?;
             } else {
                 self.differs(
@@ -333,13 +345,13 @@ impl Pass<'_> {
     async fn compare_one(
         &self,
         path: &str,
-        place: &str,
+        target_path: &str,
         znode: &Znode,
-        there: Option<&There>,
+        existing: Option<&TargetZnode>,
         writer: &mut Writer<'_>,
         findings: &mut Findings,
     ) -> Outcome {
-        let Some(there) = there else {
+        let Some(existing) = existing else {
             if !self.write {
                 self.differs(
                     findings,
@@ -352,52 +364,60 @@ impl Pass<'_> {
             }
             findings.changed += 1;
             let create = Create {
-                path: place.to_owned(),
+                path: target_path.to_owned(),
                 data: znode.data.clone(),
                 acl: znode.acl.clone(),
-                mode: self.job.note.mode(path),
+                mode: self.job.record.mode(path),
                 sequential: false,
             };
-            return writer.step(place, Step::Create(create)).await;
+            return writer.step(target_path, Step::Create(create)).await;
         };
 
         let mut changed = false;
-        if there.data != znode.data {
+        if existing.data != znode.data {
             changed = true;
             if self.write {
-                let set =
-                    Step::Set { path: place.to_owned(), data: znode.data.clone(), version: -1 };
-                writer.step(place, set).await?;
+                let set = Step::Set {
+                    path: target_path.to_owned(),
+                    data: znode.data.clone(),
+                    version: -1,
+                };
+                writer.step(target_path, set).await?;
             } else {
                 self.differs(
                     findings,
                     "data",
                     path,
                     describe_data(znode.data.as_deref()),
-                    describe_data(there.data.as_deref()),
+                    describe_data(existing.data.as_deref()),
                 );
             }
         }
 
-        if there.acl != znode.acl {
+        if existing.acl != znode.acl {
             changed = true;
             if self.write {
-                writer.set_acl(place, znode.acl.clone()).await?;
+                writer.set_acl(target_path, znode.acl.clone()).await?;
             } else {
                 let list = |acl: &[quorate_model::Acl]| {
                     acl.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
                 };
-                self.differs(findings, "acl", path, list(&znode.acl), list(&there.acl));
+                self.differs(findings, "acl", path, list(&znode.acl), list(&existing.acl));
             }
         }
         findings.changed += u64::from(changed && self.write);
 
-        for name in &there.children {
+        for name in &existing.children {
             // The names include ephemeral znodes of the source. Those are handled when they are
             // read.
             if znode.children.binary_search(name).is_err() {
-                self.extra(&path::join(path, name), &path::join(place, name), writer, findings)
-                    .await?;
+                self.extra(
+                    &path::join(path, name),
+                    &path::join(target_path, name),
+                    writer,
+                    findings,
+                )
+                .await?;
             }
         }
         Ok(())
@@ -407,20 +427,20 @@ impl Pass<'_> {
     async fn extra(
         &self,
         path: &str,
-        place: &str,
+        target_path: &str,
         writer: &mut Writer<'_>,
         findings: &mut Findings,
     ) -> Outcome {
-        let ours = path::is_under(place, "/zookeeper") || self.job.left_out(path);
-        if ours || (self.job.note.merge && !self.seen.contains_key(path)) {
+        let ours = path::is_under(target_path, "/zookeeper") || self.job.left_out(path);
+        if ours || (self.job.record.merge && !self.seen.contains_key(path)) {
             return Ok(());
         }
         if !self.write {
-            self.differs(findings, "extra", path, "-".into(), place.to_owned());
+            self.differs(findings, "extra", path, "-".into(), target_path.to_owned());
             return Ok(());
         }
         findings.changed += 1;
-        writer.delete_tree(place).await
+        writer.delete_tree(target_path).await
     }
 
     fn differs(

@@ -29,14 +29,14 @@ const CHUNK: usize = 256;
 pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let client = connect::reader(globals).await?;
     let mut source = Source::connect(globals, job, args.patience).await?;
-    let begun = job.note.read(&client).await?;
+    let begun = job.record.read(&client).await?;
     let other =
-        if begun.is_some() { None } else { first_existing_path(&client, &job.note.at).await? };
+        if begun.is_some() { None } else { first_existing_path(&client, &job.record.at).await? };
     let survey = Survey::read(globals, job, &mut source).await?;
     source.close().await;
 
     let output = globals.output();
-    let phase = match begun.as_ref().map(|note| note.phase) {
+    let phase = match begun.as_ref().map(|record| record.phase) {
         None => "not begun",
         Some(Phase::Copying) => "copying",
         Some(Phase::Copied) => "copied",
@@ -48,9 +48,9 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
         output.line(&survey.to_text(job, phase, other.as_deref()))?;
     }
 
-    survey.findings.carried()?;
+    survey.findings.check_all_copied()?;
     match other {
-        Some(path) if !args.merge => Err(target_occupied_error(&job.note.at, &path)),
+        Some(path) if !args.merge => Err(target_occupied_error(&job.record.at, &path)),
         _ => Ok(()),
     }
 }
@@ -86,7 +86,7 @@ impl Survey {
                     Found::Gone => {}
                     Found::Ephemeral => ephemerals.push(path),
                     Found::Unreadable(why) => drop(findings.unreadable.insert(path, why)),
-                    Found::Here(znode) => {
+                    Found::Present(znode) => {
                         waiting.extend(znode.children.iter().map(|name| path::join(&path, name)));
                         let size = znode.data.as_ref().map_or(0, |data| data.len() as u64);
                         if size > largest.0 {
@@ -94,7 +94,9 @@ impl Survey {
                         }
                         findings.znodes += 1;
                         findings.bytes += size;
-                        if let Some(why) = znode.obstacle(&job.place(&path).unwrap_or_default()) {
+                        if let Some(why) =
+                            znode.obstacle(&job.target_path(&path).unwrap_or_default())
+                        {
                             findings.stuck.insert(path, why);
                         }
                     }
@@ -122,8 +124,8 @@ impl Survey {
         };
 
         json!({
-            "source": job.note.source,
-            "at": job.note.at,
+            "source": job.record.source,
+            "at": job.record.at,
             "znodes": findings.znodes,
             "bytes": findings.bytes,
             "largest_bytes": largest.0,
@@ -131,7 +133,7 @@ impl Survey {
             "ephemerals": ephemerals.len(),
             "ephemeral_paths": ephemerals.iter().take(10 * SHOWN_MAX).collect::<Vec<_>>(),
             "quotas": quotas.iter().map(quota).collect::<Vec<_>>(),
-            "skipped": job.note.skip,
+            "skipped": job.record.skip,
             "unreadable": named(&findings.unreadable),
             "unreadable_count": findings.unreadable.len(),
             "stuck": named(&findings.stuck),
@@ -149,8 +151,8 @@ impl Survey {
             "{} znodes with {} bytes of data at {}, to {}\nlargest: {} bytes at {}\nchanges are followed by {}; so far: {phase}\n",
             findings.znodes,
             findings.bytes,
-            job.note.source,
-            job.note.at,
+            job.record.source,
+            job.record.at,
             largest.0,
             if largest.1.is_empty() { "-" } else { &largest.1 },
             if *has_watch { "a watch" } else { "repeated passes (the source is older than 3.6)" },
@@ -173,7 +175,7 @@ impl Survey {
         let quotas =
             quotas.iter().map(|(path, text)| format!("{path}: {}", String::from_utf8_lossy(text)));
         list("quotas, set at the cutover; hard limits are always enforced here", quotas.collect());
-        list("left out", job.note.skip.clone());
+        list("left out", job.record.skip.clone());
         list("CANNOT BE READ", findings.unreadable.iter().map(reason_line).collect());
         list("CANNOT BE STORED", findings.stuck.iter().map(reason_line).collect());
         list(

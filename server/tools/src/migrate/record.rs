@@ -1,8 +1,8 @@
-//! [`Note`]: describes a migration. It is stored as a znode of the cluster, together with a lock that allows only one
+//! [`Record`]: describes a migration. It is stored as a znode of the cluster, together with a lock that allows only one
 //! step at a time to write.
 //!
-//! The note is written before the first znode is copied, and kept after the cutover. So a copy that
-//! is started by mistake later can't overwrite what clients have written since. Not here: the
+//! The record is written before the first znode is copied, and kept after the cutover. So a copy
+//! that is started by mistake later can't overwrite what clients have written since. Not here: the
 //! progress of a copy, which a comparison finds out.
 
 use std::time::{Duration, Instant};
@@ -15,12 +15,12 @@ use quorate_client::Client;
 use quorate_model::{Code, CreateMode};
 use serde::{Deserialize, Serialize};
 
-/// The parent of all notes. Clients don't see it, because `/zookeeper` belongs to the servers.
+/// The parent of all records. Clients don't see it, because `/zookeeper` belongs to the servers.
 pub(super) const HOME: &str = "/zookeeper/migrate";
 
 /// How long to wait for the lock. It is longer than the session timeout, after which the lock of a
 /// killed step is released.
-const LOCK_PATIENCE: Duration = Duration::from_secs(30);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time between two attempts to acquire the lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(250);
@@ -40,7 +40,7 @@ pub(super) enum Phase {
 
 /// A migration and its options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Note {
+pub(super) struct Record {
     /// The source, as it was given.
     pub(super) source: String,
     /// The path in this cluster to which the source is copied.
@@ -57,15 +57,15 @@ pub(super) struct Note {
     pub(super) phase: Phase,
 }
 
-impl Note {
-    /// The path of the note.
+impl Record {
+    /// The path of the record.
     pub(super) fn path(&self) -> String {
         format!("{HOME}/{}", self.at.replace('%', "%25").replace('/', "%2F"))
     }
 
-    /// Reads the note for this target, if there is one.
+    /// Reads the record for this target, if there is one.
     ///
-    /// Errors: those of the cluster; an invalid note.
+    /// Errors: those of the cluster; an invalid record.
     pub(super) async fn read(&self, client: &Client) -> Outcome<Option<Self>> {
         let path = self.path();
         match client.get(&path).await {
@@ -79,7 +79,7 @@ impl Note {
         }
     }
 
-    /// Writes the note.
+    /// Writes the record.
     ///
     /// Errors: those of the cluster.
     pub(super) async fn write(&self, client: &Client) -> Outcome {
@@ -131,7 +131,7 @@ impl Note {
     }
 
     /// Acquires the right to change the target, for as long as the client's session lasts. Read the
-    /// note after that, not before. If a step was killed, this waits until its session has ended.
+    /// record after that, not before. If a step was killed, this waits until its session has ended.
     ///
     /// Errors: Conflict if another step is still running.
     pub(super) async fn lock(&self, globals: &Globals, client: &Client) -> Outcome {
@@ -148,7 +148,7 @@ impl Note {
                 Err(error) => return Err(error.into()),
             }
 
-            if started.elapsed() > LOCK_PATIENCE {
+            if started.elapsed() > LOCK_TIMEOUT {
                 return Err(Failure::new(
                     Exit::Conflict,
                     format!(
@@ -189,8 +189,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_has_a_place_for_each_target() {
-        let at = |at: &str| Note { at: at.into(), ..Note::default() }.path();
+    fn each_target_has_a_record_of_its_own() {
+        let at = |at: &str| Record { at: at.into(), ..Record::default() }.path();
         assert_eq!(
             (at("/"), at("/a/b")),
             ("/zookeeper/migrate/%2F".into(), "/zookeeper/migrate/%2Fa%2Fb".into())
@@ -200,26 +200,27 @@ mod tests {
     }
 
     #[test]
-    fn what_was_begun_goes_on_as_it_was_begun() {
-        let note = Note { source: "h:1".into(), at: "/".into(), ..Note::default() };
-        assert!(note.check_same_migration(&note).is_ok());
-        let other =
-            note.check_same_migration(&Note { merge: true, ..note.clone() }).expect_err("differs");
+    fn a_migration_continues_only_with_its_first_options() {
+        let record = Record { source: "h:1".into(), at: "/".into(), ..Record::default() };
+        assert!(record.check_same_migration(&record).is_ok());
+        let other = record
+            .check_same_migration(&Record { merge: true, ..record.clone() })
+            .expect_err("differs");
         assert!(other.exit == Exit::Conflict && other.text.contains("--merge"), "{other}");
-        let over = Note { phase: Phase::CutOver, ..note.clone() };
-        assert!(over.check_same_migration(&note).expect_err("over").text.contains("cut over"));
+        let over = Record { phase: Phase::CutOver, ..record.clone() };
+        assert!(over.check_same_migration(&record).expect_err("over").text.contains("cut over"));
     }
 
     #[test]
-    fn kinds_that_zookeeper_does_not_tell_are_named() {
-        let note = Note {
+    fn modes_that_zookeeper_does_not_report_come_from_flags() {
+        let record = Record {
             containers: vec!["/locks/*".into()],
             ttls: vec![("/jobs".into(), 5)],
-            ..Note::default()
+            ..Record::default()
         };
-        assert_eq!(note.mode("/locks/a"), CreateMode::Container);
-        assert_eq!(note.mode("/locks/a/b"), CreateMode::Persistent);
-        assert_eq!(note.mode("/jobs"), CreateMode::Ttl(5));
+        assert_eq!(record.mode("/locks/a"), CreateMode::Container);
+        assert_eq!(record.mode("/locks/a/b"), CreateMode::Persistent);
+        assert_eq!(record.mode("/jobs"), CreateMode::Ttl(5));
         assert!(matches("/*", "/a") && !matches("/*", "/a/b"));
     }
 }

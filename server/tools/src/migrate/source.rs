@@ -35,7 +35,7 @@ pub(super) struct Znode {
 #[derive(Clone, Debug)]
 pub(super) enum Found {
     /// A znode to copy.
-    Here(Znode),
+    Present(Znode),
     /// An ephemeral znode. It isn't copied, because it belongs to a session.
     Ephemeral,
     /// There is no such znode.
@@ -53,15 +53,19 @@ impl Source {
     /// Connects to the source.
     ///
     /// Errors: Unreachable, Denied; NotFound if the source doesn't have the given root path.
-    pub(super) async fn connect(globals: &Globals, job: &Job, patience: Duration) -> Outcome<Self> {
+    pub(super) async fn connect(
+        globals: &Globals,
+        job: &Job,
+        reconnect_timeout: Duration,
+    ) -> Outcome<Self> {
         let credentials = connect::credentials(globals)?;
         // A single reply can be a list of a million names.
         let timeout = globals.timeout().max(Duration::from_secs(30));
-        let limit = globals.timeout.unwrap_or(patience);
+        let limit = globals.timeout.unwrap_or(reconnect_timeout);
         let notice = || format!("No answer yet from {}; trying for {limit:?}.", job.source);
         let connecting = tokio::time::timeout(
             limit,
-            Client::connect(job.source.clone(), credentials, timeout, patience),
+            Client::connect(job.source.clone(), credentials, timeout, reconnect_timeout),
         );
         let client = connect::with_notice(globals, notice, connecting).await.map_err(|_| {
             let text =
@@ -127,8 +131,8 @@ impl Source {
     /// Reconnects after a lost connection.
     ///
     /// Errors: Unreachable.
-    pub(super) async fn come_back(&mut self) -> Outcome {
-        self.client.come_back().await
+    pub(super) async fn reconnect(&mut self) -> Outcome {
+        self.client.reconnect().await
     }
 
     /// Returns the next path that has changed.
@@ -219,7 +223,7 @@ impl Source {
                 let path = path::join(&folder, &name);
                 if name != "zookeeper_limits" {
                     folders.push(path);
-                } else if job.place(&limited).is_some() && !job.left_out(&limited) {
+                } else if job.target_path(&limited).is_some() && !job.left_out(&limited) {
                     match self
                         .client
                         .request_one(Request::GetData { path: path.clone(), watch: false })
@@ -277,7 +281,7 @@ fn znode(job: &Job, path: &str, data: Answer, acl: Answer, children: Answer) -> 
             }
             children.retain(|name| !job.left_out(&path::join(path, name)));
             children.sort();
-            Found::Here(Znode { data, acl, stat, children })
+            Found::Present(Znode { data, acl, stat, children })
         }
         (data, acl, _) => {
             let error = data.err().or(acl.err()).unwrap_or(Code::NoAuth.number());
@@ -295,7 +299,7 @@ impl Znode {
     }
 
     /// Returns why this cluster can't store the znode; `None` if it can.
-    pub(super) fn obstacle(&self, place: &str) -> Option<String> {
+    pub(super) fn obstacle(&self, target_path: &str) -> Option<String> {
         let size = self.data.as_ref().map_or(0, Bytes::len);
         if size > limits::DATA_MAX_BYTES {
             return Some(format!(
@@ -303,11 +307,11 @@ impl Znode {
                 limits::DATA_MAX_BYTES
             ));
         }
-        if let Err(error) = path::validate(place) {
+        if let Err(error) = path::validate(target_path) {
             return Some(error.to_string());
         }
-        if path::is_under(place, "/zookeeper") {
-            return Some(format!("it would come to lie at {place}, which is the servers' own"));
+        if path::is_under(target_path, "/zookeeper") {
+            return Some(format!("its path would be {target_path}, which belongs to the servers"));
         }
         if self.acl.len() > limits::ACL_MAX_ENTRIES {
             return Some(format!(
@@ -366,13 +370,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_held_is_told_why() {
+    fn znodes_that_cannot_be_stored_have_a_reason() {
         for (scheme, id) in
             [("world", "anyone"), ("digest", "a:b"), ("ip", "10.0.0.0/8"), ("x509", "CN=a")]
         {
             assert_eq!(with_acl(scheme, id).obstacle("/a"), None, "{scheme}");
         }
-        let why = |znode: Znode, place: &str| znode.obstacle(place).expect("an obstacle");
+        let why =
+            |znode: Znode, target_path: &str| znode.obstacle(target_path).expect("an obstacle");
         assert!(why(with_acl("sasl", "joe"), "/a").contains("sasl:joe:cdrwa"));
         assert!(why(with_acl("digest", &"x".repeat(257)), "/a").contains("257 bytes"));
         assert!(

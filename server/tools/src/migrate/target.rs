@@ -27,7 +27,7 @@ const ENTRIES_AT_ONCE: usize = 16;
 
 /// A znode of the cluster.
 #[derive(Clone, Debug)]
-pub(super) struct There {
+pub(super) struct TargetZnode {
     pub(super) data: Option<Bytes>,
     pub(super) acl: Vec<Acl>,
     pub(super) stat: Stat,
@@ -38,17 +38,17 @@ pub(super) struct There {
 /// Reads znodes, and returns them in the same order; `None` for those that don't exist.
 ///
 /// Errors: those of the cluster; Denied names the path.
-pub(super) async fn read(client: &Client, paths: &[String]) -> Outcome<Vec<Option<There>>> {
+pub(super) async fn read(client: &Client, paths: &[String]) -> Outcome<Vec<Option<TargetZnode>>> {
     let found = stream::iter(paths).map(|path| read_one(client, path)).buffered(READS_AT_ONCE);
-    let found: Vec<Result<Option<There>, Error>> = found.collect().await;
+    let found: Vec<Result<Option<TargetZnode>, Error>> = found.collect().await;
     found
         .into_iter()
         .zip(paths)
-        .map(|(there, path)| there.map_err(|error| failure(path, &error)))
+        .map(|(existing, path)| existing.map_err(|error| failure(path, &error)))
         .collect()
 }
 
-async fn read_one(client: &Client, path: &str) -> Result<Option<There>, Error> {
+async fn read_one(client: &Client, path: &str) -> Result<Option<TargetZnode>, Error> {
     let (node, acl) = futures::join!(client.get(path), client.get_acl(path));
     let (node, acl) = match (node, acl) {
         (Err(error), _) | (_, Err(error)) if error.code() == Code::NoNode => return Ok(None),
@@ -70,7 +70,7 @@ async fn read_one(client: &Client, path: &str) -> Result<Option<There>, Error> {
         }
     }
 
-    Ok(Some(There { data: node.data, acl, stat: node.stat, children }))
+    Ok(Some(TargetZnode { data: node.data, acl, stat: node.stat, children }))
 }
 
 fn failure(path: &str, error: &Error) -> Failure {
@@ -116,7 +116,7 @@ pub(super) struct Writer<'a> {
     /// The path for each step.
     paths: Vec<String>,
     bytes: usize,
-    flying: FuturesUnordered<WriteInFlight<'a>>,
+    in_flight: FuturesUnordered<WriteInFlight<'a>>,
 }
 
 impl<'a> Writer<'a> {
@@ -126,7 +126,7 @@ impl<'a> Writer<'a> {
             steps: Vec::new(),
             paths: Vec::new(),
             bytes: 0,
-            flying: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
         }
     }
 
@@ -145,7 +145,7 @@ impl<'a> Writer<'a> {
         if self.steps.len() == limits::MULTI_MAX_STEPS
             || (!self.steps.is_empty() && self.bytes + size > ENTRY_BYTES)
         {
-            self.launch().await?;
+            self.flush().await?;
         }
         self.bytes += size;
         self.steps.push(step);
@@ -157,9 +157,9 @@ impl<'a> Writer<'a> {
     ///
     /// Errors: that of an earlier step.
     pub(super) async fn set_acl(&mut self, path: &str, acl: Vec<Acl>) -> Outcome {
-        self.launch().await?;
+        self.flush().await?;
         let write = Write::SetAcl { path: path.to_owned(), acl, version: -1 };
-        self.fly(write, vec![path.to_owned()]).await
+        self.submit(write, vec![path.to_owned()]).await
     }
 
     /// Deletes a znode and everything below it, after all earlier steps. If it doesn't exist any
@@ -178,26 +178,26 @@ impl<'a> Writer<'a> {
     ///
     /// Errors: that of the first refused step.
     pub(super) async fn finish(&mut self) -> Outcome {
-        self.launch().await?;
-        while let Some(done) = self.flying.next().await {
+        self.flush().await?;
+        while let Some(done) = self.in_flight.next().await {
             done?;
         }
         Ok(())
     }
 
-    async fn launch(&mut self) -> Outcome {
+    async fn flush(&mut self) -> Outcome {
         if self.steps.is_empty() {
             return Ok(());
         }
         self.bytes = 0;
         let steps = std::mem::take(&mut self.steps);
         let paths = std::mem::take(&mut self.paths);
-        self.fly(Write::Multi(steps), paths).await
+        self.submit(Write::Multi(steps), paths).await
     }
 
-    async fn fly(&mut self, write: Write, paths: Vec<String>) -> Outcome {
+    async fn submit(&mut self, write: Write, paths: Vec<String>) -> Outcome {
         let client = self.client;
-        let mut flying: WriteInFlight<'a> = Box::pin(async move {
+        let mut in_flight: WriteInFlight<'a> = Box::pin(async move {
             client.submit_write(write).await.map(drop).map_err(|error| {
                 let at = error.step().map_or(0, |step| step as usize);
                 failure(paths.get(at).map_or("", String::as_str), &error)
@@ -205,13 +205,13 @@ impl<'a> Writer<'a> {
         });
 
         // Polling it here sends the write now, after all earlier writes and before the next one.
-        match futures::poll!(&mut flying) {
+        match futures::poll!(&mut in_flight) {
             std::task::Poll::Ready(done) => done?,
-            std::task::Poll::Pending => self.flying.push(flying),
+            std::task::Poll::Pending => self.in_flight.push(in_flight),
         }
 
-        while self.flying.len() >= ENTRIES_AT_ONCE {
-            if let Some(done) = self.flying.next().await {
+        while self.in_flight.len() >= ENTRIES_AT_ONCE {
+            if let Some(done) = self.in_flight.next().await {
                 done?;
             }
         }

@@ -44,7 +44,7 @@ pub(crate) struct Client {
     /// Time limit for one call.
     timeout: Duration,
     /// Time limit for reconnecting.
-    patience: Duration,
+    reconnect_timeout: Duration,
     session: Session,
     connection: Option<Connection>,
     connections: u64,
@@ -65,13 +65,13 @@ impl Client {
         target: Target,
         credentials: Vec<(String, String)>,
         timeout: Duration,
-        patience: Duration,
+        reconnect_timeout: Duration,
     ) -> Outcome<Self> {
         let mut client = Self {
             target,
             credentials,
             timeout,
-            patience: timeout,
+            reconnect_timeout: timeout,
             session: Session { timeout_ms: SESSION_TIMEOUT_MS, ..Session::default() },
             connection: None,
             connections: 0,
@@ -80,8 +80,8 @@ impl Client {
             last_contact: Instant::now(),
             events: VecDeque::new(),
         };
-        client.come_back().await?;
-        client.patience = patience;
+        client.reconnect().await?;
+        client.reconnect_timeout = reconnect_timeout;
         Ok(client)
     }
 
@@ -99,24 +99,24 @@ impl Client {
         loop {
             match self.try_request(requests).await {
                 Ok(answers) => return Ok(answers),
-                Err(error) if started.elapsed() > self.patience.max(self.timeout) => {
+                Err(error) if started.elapsed() > self.reconnect_timeout.max(self.timeout) => {
                     return Err(self.lost(&error));
                 }
-                Err(_) => self.come_back().await?,
+                Err(_) => self.reconnect().await?,
             }
         }
     }
 
     /// Sends one request.
     ///
-    /// Errors: as [`Client::ask`].
+    /// Errors: as [`Client::request`].
     pub(crate) async fn request_one(&mut self, request: Request) -> Outcome<Answer> {
         let mut answers = self.request(&[request]).await?;
         Ok(answers.pop().expect("one answer for one request"))
     }
 
-    /// Like [`Client::ask`], but without repeating anything. After a lost connection, it is unknown
-    /// which requests have taken effect.
+    /// Like [`Client::request`], but without repeating anything. After a lost connection, it is
+    /// unknown which requests have taken effect.
     ///
     /// Errors: the connection is lost, or an answer didn't arrive in time.
     pub(crate) async fn try_request(&mut self, requests: &[Request]) -> io::Result<Vec<Answer>> {
@@ -185,15 +185,16 @@ impl Client {
     async fn wait_for_event(&mut self, wait: Duration) -> io::Result<Option<WatcherEvent>> {
         let until = tokio::time::Instant::now() + wait;
         let connection = self.connection.as_mut().ok_or(io::ErrorKind::NotConnected)?;
-        let third = Duration::from_millis(u64::from(self.session.timeout_ms.unsigned_abs()) / 3);
+        let ping_interval =
+            Duration::from_millis(u64::from(self.session.timeout_ms.unsigned_abs()) / 3);
         let mut pinged = None;
         loop {
             if let Some(event) = self.events.pop_front() {
                 return Ok(Some(event));
             }
 
-            if self.last_contact.elapsed() >= third
-                && pinged.is_none_or(|at: Instant| at.elapsed() >= third)
+            if self.last_contact.elapsed() >= ping_interval
+                && pinged.is_none_or(|at: Instant| at.elapsed() >= ping_interval)
             {
                 if pinged.is_some() {
                     return Err(io::Error::new(io::ErrorKind::TimedOut, "a ping was not answered"));
@@ -202,7 +203,7 @@ impl Client {
                 pinged = Some(Instant::now());
             }
 
-            let next_ping = pinged.unwrap_or(self.last_contact) + third;
+            let next_ping = pinged.unwrap_or(self.last_contact) + ping_interval;
             let deadline = until.min(next_ping.into());
             match timeout_at(deadline, connection.exchange()).await {
                 Ok(exchanged) => exchanged?,
@@ -225,7 +226,7 @@ impl Client {
     ///
     /// Errors: Unreachable if no server is found within the time limit; Denied if a credential is
     /// refused.
-    pub(crate) async fn come_back(&mut self) -> Outcome {
+    pub(crate) async fn reconnect(&mut self) -> Outcome {
         let started = Instant::now();
         self.connection = None;
         self.events.clear();
@@ -248,7 +249,7 @@ impl Client {
 
             self.host += 1;
             tried += 1;
-            if tried >= self.target.hosts.len() && started.elapsed() >= self.patience {
+            if tried >= self.target.hosts.len() && started.elapsed() >= self.reconnect_timeout {
                 return Err(self.lost(&error));
             }
             if tried % self.target.hosts.len() == 0 {

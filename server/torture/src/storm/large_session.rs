@@ -1,4 +1,4 @@
-//! [`Crowd`]: one session that holds much, with names and values at their limits, and many calls that wait for it.
+//! [`LargeSession`]: one session that holds many grants, with names and values at their limits, and many calls that wait for it.
 //!
 //! In each round the session is ended right before the fault. So its hooks and timers are still
 //! running while nodes are killed. Afterwards everything must have been handed over. Not here: the
@@ -29,7 +29,7 @@ const META_BYTES: usize = 4096;
 const ITEM_BYTES: usize = 32 * 1024;
 
 /// The group whose partitions the session owns, and its number of resources.
-const GROUP: &str = "crowd";
+const GROUP: &str = "large";
 const RESOURCES: usize = 300;
 
 /// The longest session timeout, so that no fault ends these sessions.
@@ -43,13 +43,13 @@ const GRANTS: [(&str, &str, &str); 3] = [
 ];
 
 /// A session that has ended, and the client whose calls have waited for it.
-pub(super) struct Crowd {
+pub(super) struct LargeSession {
     round: u32,
     successor: Client,
     waiting: JoinHandle<Result<()>>,
 }
 
-/// Creates the resources that the crowds of all rounds share.
+/// Creates the resources that the large sessions of all rounds share.
 pub(super) async fn prepare(client: &Client) -> Result<()> {
     let group = client.assignment(GROUP);
     let settings = ResourceSettings { partitions: Some(3), ..Default::default() };
@@ -110,9 +110,9 @@ async fn owns_all(client: &Client, member: &str) -> Result<()> {
         .with_context(|| format!("{member} doesn't get all partitions"))??)
 }
 
-impl Crowd {
+impl LargeSession {
     /// Lets one session acquire everything and another one wait, then ends the first.
-    pub(super) async fn gather(target: &str, round: u32) -> Result<Self> {
+    pub(super) async fn fill_and_end(target: &str, round: u32) -> Result<Self> {
         let connect =
             || Client::builder().operation_timeout(STALL).timeout(SESSION_TIMEOUT).connect(target);
         let holder = connect().await?;

@@ -28,7 +28,7 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 const WAIT: Duration = Duration::from_secs(20);
 
 /// Maximum wait for other clients at a barrier; they may have ended.
-const MEET: Duration = Duration::from_secs(2);
+const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// How long an item that was taken stays invisible to others.
 const VISIBILITY: Duration = Duration::from_secs(5);
@@ -143,7 +143,7 @@ pub(crate) struct Worker {
     pub(crate) count: u64,
 }
 
-pub(crate) fn lock_any<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock_ignoring_poison<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -198,8 +198,8 @@ impl Worker {
         u64::from(self.id) * 1_000_000_000 + self.count
     }
 
-    fn note(&self) -> MutexGuard<'_, Evidence> {
-        lock_any(&self.evidence)
+    fn evidence(&self) -> MutexGuard<'_, Evidence> {
+        lock_ignoring_poison(&self.evidence)
     }
 
     /// Writes to the logs, if the guard is still valid.
@@ -241,10 +241,10 @@ impl Worker {
     }
 
     /// Writes to the logs and records that. Returns whether the guard was still valid.
-    async fn trace(&mut self, guard: &Guard, hold: &Hold<'_>) -> Result<bool> {
+    async fn write_guarded(&mut self, guard: &Guard, hold: &Hold<'_>) -> Result<bool> {
         let (entry, outcome) = self.write((guard.paths(), guard.token().0), hold).await?;
         let Outcome::Done(()) = outcome else { return Ok(false) };
-        let mut evidence = self.note();
+        let mut evidence = self.evidence();
         for log in hold.logs {
             evidence.written.entry((*log).to_owned()).or_default().insert(entry.clone());
         }
@@ -258,15 +258,15 @@ impl Worker {
             Outcome::Done(()) => {
                 bail!("`{entry}` was written under a token that had been released")
             }
-            Outcome::Not(_) => self.note().refused += 1,
-            Outcome::Unknown => drop(self.note().stale.insert(entry)),
+            Outcome::Not(_) => self.evidence().refused += 1,
+            Outcome::Unknown => drop(self.evidence().stale.insert(entry)),
         }
         Ok(())
     }
 
     /// Releases a grant, with a call or by dropping the guard. After a confirmed release, sometimes
     /// checks that the old token is refused.
-    async fn give_back(&mut self, guard: Guard, hold: &Hold<'_>) -> Result<bool> {
+    async fn release(&mut self, guard: Guard, hold: &Hold<'_>) -> Result<bool> {
         if self.chance(6) {
             return Ok(true);
         }
@@ -306,7 +306,7 @@ impl Worker {
 
         let owner = self.next().to_string();
         let mut hold = Hold { logs, owner, exclusive: !shared, weight: 1 };
-        let mut there = self.trace(&guard, &hold).await?;
+        let mut is_held = self.write_guarded(&guard, &hold).await?;
 
         if !shared && self.chance(4) {
             // If the outcome is unknown, the client may hold the lock in either mode, so it writes
@@ -323,8 +323,8 @@ impl Worker {
             outcome(other.take_away("the storm", None).await)?;
         }
 
-        there &= self.trace(&guard, &hold).await?;
-        Ok(self.give_back(guard, &hold).await? && there)
+        is_held &= self.write_guarded(&guard, &hold).await?;
+        Ok(self.release(guard, &hold).await? && is_held)
     }
 
     async fn semaphore(&mut self) -> Result<bool> {
@@ -345,8 +345,9 @@ impl Worker {
 
         let owner = self.next().to_string();
         let hold = Hold { logs: &["semaphore"], owner, exclusive: false, weight };
-        let there = self.trace(&guard, &hold).await? && self.trace(&guard, &hold).await?;
-        Ok(self.give_back(guard, &hold).await? && there)
+        let is_held =
+            self.write_guarded(&guard, &hold).await? && self.write_guarded(&guard, &hold).await?;
+        Ok(self.release(guard, &hold).await? && is_held)
     }
 
     async fn election(&mut self) -> Result<bool> {
@@ -357,14 +358,14 @@ impl Worker {
 
         let owner = self.next().to_string();
         let hold = Hold { logs: &["election"], owner, exclusive: true, weight: 1 };
-        let mut there = self.trace(&guard, &hold).await?;
+        let mut is_held = self.write_guarded(&guard, &hold).await?;
         if self.chance(4) {
-            there &= matches!(
+            is_held &= matches!(
                 outcome(election.proclaim(&guard, json!({"at": self.count})).await)?,
                 Outcome::Done(())
             );
         }
-        there &= self.trace(&guard, &hold).await?;
+        is_held &= self.write_guarded(&guard, &hold).await?;
 
         if self.chance(3)
             && let Outcome::Done(candidates) = outcome(election.candidates().await)?
@@ -384,10 +385,10 @@ impl Worker {
                 leader.token
             );
             self.write_stale(guard.paths(), guard.token().0, &hold).await?;
-            return Ok(there);
+            return Ok(is_held);
         }
 
-        Ok(self.give_back(guard, &hold).await? && there)
+        Ok(self.release(guard, &hold).await? && is_held)
     }
 
     async fn queue(&mut self) -> Result<bool> {
@@ -402,8 +403,8 @@ impl Worker {
             })
             .collect();
 
-        self.note().items.extend(names.iter().map(|name| (name.clone(), Default::default())));
-        let queue = self.client.queue("q").timeout(MEET).visibility(VISIBILITY);
+        self.evidence().items.extend(names.iter().map(|name| (name.clone(), Default::default())));
+        let queue = self.client.queue("q").timeout(SHORT_WAIT).visibility(VISIBILITY);
         let put = match outcome(queue.put_all(puts).await)? {
             Outcome::Done(put) => {
                 ensure!(
@@ -416,14 +417,14 @@ impl Worker {
             Outcome::Unknown => None,
         };
         for name in &names {
-            self.note().items.entry(name.clone()).or_default().put = put;
+            self.evidence().items.entry(name.clone()).or_default().put = put;
         }
 
         let Outcome::Done(jobs) = outcome(queue.take_batch(4).await)? else { return Ok(false) };
         for job in jobs {
-            let name = job.data().as_str().context("an item that nobody put")?.to_owned();
+            let name = job.data().as_str().context("an item that no client has put")?.to_owned();
             {
-                let mut evidence = self.note();
+                let mut evidence = self.evidence();
                 let item = evidence
                     .items
                     .get_mut(&name)
@@ -442,7 +443,7 @@ impl Worker {
                 }
                 _ => {
                     let acked = outcome(job.ack().await)?;
-                    let mut evidence = self.note();
+                    let mut evidence = self.evidence();
                     let item = evidence.items.entry(name).or_default();
                     match acked {
                         Outcome::Done(()) => item.acked += 1,
@@ -457,7 +458,7 @@ impl Worker {
 
     /// Records an addition to a sum.
     fn sum<T>(&self, key: &str, what: u64, outcome: &Outcome<T>) {
-        let mut evidence = self.note();
+        let mut evidence = self.evidence();
         let Sum { sure, maybe } = evidence.sums.entry(key.to_owned()).or_default();
         match outcome {
             Outcome::Done(_) => *sure += what,
@@ -474,7 +475,7 @@ impl Worker {
                     return Ok(false);
                 };
                 for id in first..first + 3 {
-                    ensure!(self.note().ids.insert(id), "id {id} was given out twice");
+                    ensure!(self.evidence().ids.insert(id), "id {id} was given out twice");
                 }
                 Ok(true)
             }
@@ -535,12 +536,12 @@ impl Worker {
         let SessionId(session) = guard.session();
         let hold =
             Hold { logs: &["group"], owner: format!("s{session}"), exclusive: true, weight: 1 };
-        let there = self.trace(&guard, &hold).await?;
-        Ok(self.give_back(guard, &hold).await? && there)
+        let is_held = self.write_guarded(&guard, &hold).await?;
+        Ok(self.release(guard, &hold).await? && is_held)
     }
 
     async fn barrier(&mut self) -> Result<bool> {
-        let barrier = self.client.barrier("b").timeout(MEET);
+        let barrier = self.client.barrier("b").timeout(SHORT_WAIT);
         // The choice depends on the common progress, so that the workers usually choose the same
         // part at the same time.
         match self.progress.acked() / 4 % 4 {
@@ -561,17 +562,18 @@ impl Worker {
                 ))
             }
             _ => {
-                self.note().parties.entry(self.id).or_default().0 += 1;
+                self.evidence().parties.entry(self.id).or_default().0 += 1;
                 let guard = match outcome(barrier.enter(2).await)? {
                     Outcome::Done(guard) => guard,
                     Outcome::Not(Code::Conflict) => return Ok(true),
                     _ => return Ok(false),
                 };
-                self.note().parties.entry(self.id).or_default().1 += 1;
+                self.evidence().parties.entry(self.id).or_default().1 += 1;
                 let owner = self.next().to_string();
                 let hold = Hold { logs: &["barrier"], owner, exclusive: false, weight: 1 };
-                let there = self.trace(&guard, &hold).await? && self.trace(&guard, &hold).await?;
-                Ok(self.give_back(guard, &hold).await? && there)
+                let is_held = self.write_guarded(&guard, &hold).await?
+                    && self.write_guarded(&guard, &hold).await?;
+                Ok(self.release(guard, &hold).await? && is_held)
             }
         }
     }

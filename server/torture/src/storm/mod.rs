@@ -36,8 +36,8 @@ use tokio::{
 
 use self::{
     evidence::{Entry, Evidence, check_log},
-    large_session::Crowd,
-    loads::{HELD, KINDS, Kind, LOGS, PAUSE, PERMITS, Worker, lock_any},
+    large_session::LargeSession,
+    loads::{HELD, KINDS, Kind, LOGS, PAUSE, PERMITS, Worker, lock_ignoring_poison},
 };
 use crate::{
     Settings,
@@ -89,7 +89,7 @@ struct Load {
     workers: Vec<(Kind, Arc<Progress>)>,
     observers: Vec<Arc<Progress>>,
     evidence: Arc<Mutex<Evidence>>,
-    belief: observers::Belief,
+    known_members: observers::KnownMembers,
 }
 
 /// Runs the test: as [`crate::run`], with that many clients for each recipe.
@@ -126,25 +126,28 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
             .with_context(|| format!("{what}, all nodes are up"))?;
         close_one(&cluster, &mut random, &mut storm).await?;
 
-        let crowd = Crowd::gather(&cluster.target(), round)
+        let large = LargeSession::fill_and_end(&cluster.target(), round)
             .await
-            .with_context(|| format!("{what}, the crowd"))?;
+            .with_context(|| format!("{what}, the large session"))?;
         fault(&mut cluster, &mut load, &mut random, round, &mut storm)
             .await
             .context(what.clone())?;
-        crowd.check().await.with_context(|| format!("{what}, the crowd after the fault"))?;
+        large
+            .check()
+            .await
+            .with_context(|| format!("{what}, the large session after the fault"))?;
 
         cluster.check_alive()?;
         storm.rounds += 1;
     }
 
     load.wait_for_progress(2).await.context("after the last round, all nodes are up")?;
-    let belief = load.belief.clone();
+    let known_members = load.known_members.clone();
     let (watching, evidence) = load.stop(&mut storm).await?;
 
     let client = connect(&cluster.target()).await?;
     finish(&client, &evidence, &mut storm).await?;
-    settled(&client, &belief).await?;
+    settled(&client, &known_members).await?;
     client.close().await;
     watching.stop().await?;
 
@@ -176,7 +179,7 @@ impl Load {
             workers: Vec::new(),
             observers: Vec::new(),
             evidence: evidence.clone(),
-            belief: Default::default(),
+            known_members: Default::default(),
         };
 
         let client = |id: u32| {
@@ -214,7 +217,7 @@ impl Load {
         let group = observer();
         load.tasks.spawn(observers::semaphore(client(id + 1)?, semaphore));
         load.tasks.spawn(observers::election(client(id + 2)?, election));
-        load.tasks.spawn(observers::group(client(id + 3)?, group, load.belief.clone()));
+        load.tasks.spawn(observers::group(client(id + 3)?, group, load.known_members.clone()));
         Ok(load)
     }
 
@@ -225,7 +228,9 @@ impl Load {
             tokio::select! {
                 reached = tokio::time::timeout_at(deadline, progress.reach(more)) => {
                     reached.with_context(|| {
-                        format!("the {kind:?} made no progress within {} s: {} cycles", STALL.as_secs(), progress.acked())
+                        let seconds = STALL.as_secs();
+                        let cycles = progress.acked();
+                        format!("the {kind:?} made no progress within {seconds} s: {cycles} cycles")
                     })?;
                 }
                 Some(ended) = self.tasks.join_next() => {
@@ -438,7 +443,7 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
         .map(|letter| name_of(&letter.data))
         .collect();
 
-    let evidence = lock_any(evidence);
+    let evidence = lock_ignoring_poison(evidence);
     evidence.check(&logs)?;
     evidence.check_sum("number", number)?;
     evidence.check_sum("value", value)?;
@@ -461,7 +466,7 @@ async fn drain(client: &Client, evidence: &Mutex<Evidence>) -> Result<()> {
             let name = name_of(job.data());
             let id = job.id().to_owned();
             job.ack().await?;
-            let mut evidence = lock_any(evidence);
+            let mut evidence = lock_ignoring_poison(evidence);
             let item = evidence
                 .items
                 .get_mut(&name)
@@ -480,17 +485,17 @@ async fn drain(client: &Client, evidence: &Mutex<Evidence>) -> Result<()> {
 }
 
 /// Waits until the group's observer has the same members as the cluster.
-async fn settled(client: &Client, belief: &observers::Belief) -> Result<()> {
+async fn settled(client: &Client, known_members: &observers::KnownMembers) -> Result<()> {
     let deadline = Instant::now() + STALL;
     loop {
         let members = client.group("g").members().await?;
-        let believed = lock_any(belief).clone();
-        if members.iter().map(|member| &member.id).eq(believed.iter()) {
+        let known = lock_ignoring_poison(known_members).clone();
+        if members.iter().map(|member| &member.id).eq(known.iter()) {
             return Ok(());
         }
         ensure!(
             Instant::now() < deadline,
-            "an observer of the group believes in {believed:?}, but there are {members:?}"
+            "an observer of the group has {known:?}, but there are {members:?}"
         );
         sleep(PAUSE).await;
     }
@@ -532,7 +537,7 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
     let client = connect(target).await?;
     loop {
         let instances = admin.list_recipes(None).await?.instances;
-        // Only the crowd uses the assignment.
+        // Only the large session uses the assignment.
         ensure!(instances.len() == KINDS.len() + 1, "{} instances", instances.len());
         for instance in &instances {
             ensure!(

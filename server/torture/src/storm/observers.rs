@@ -14,7 +14,7 @@ use futures::StreamExt;
 use quorate_client::{Client, model::Zxid, recipes::group::Change};
 use tokio::time::sleep;
 
-use super::loads::{Outcome, PAUSE, PERMITS, lock_any, outcome};
+use super::loads::{Outcome, PAUSE, PERMITS, lock_ignoring_poison, outcome};
 use crate::load::Progress;
 
 /// Reads the number of taken permits, again and again.
@@ -78,10 +78,14 @@ pub(crate) async fn election(client: Client, progress: Arc<Progress>) -> Result<
 }
 
 /// The members of the group, as an observer knows them.
-pub(crate) type Belief = Arc<Mutex<BTreeSet<String>>>;
+pub(crate) type KnownMembers = Arc<Mutex<BTreeSet<String>>>;
 
 /// Follows the members of the group until it is stopped.
-pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belief) -> Result<()> {
+pub(crate) async fn group(
+    client: Client,
+    progress: Arc<Progress>,
+    known_members: KnownMembers,
+) -> Result<()> {
     let group = client.group("g");
     while !progress.stopped() {
         let mut stream = group.observe();
@@ -95,22 +99,22 @@ pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belie
                 break;
             };
 
-            let mut belief = lock_any(&belief);
+            let mut known_members = lock_ignoring_poison(&known_members);
             match change {
                 Change::Members(members) => {
-                    *belief = members.into_iter().map(|member| member.id).collect()
+                    *known_members = members.into_iter().map(|member| member.id).collect()
                 }
-                Change::Joined(member) => drop(belief.insert(member.id)),
+                Change::Joined(member) => drop(known_members.insert(member.id)),
                 Change::Updated(member) => {
                     ensure!(
-                        belief.contains(&member.id),
+                        known_members.contains(&member.id),
                         "{} was updated, and had not joined",
                         member.id
                     );
                 }
                 Change::Left(member, why) => {
                     ensure!(
-                        belief.remove(&member.id),
+                        known_members.remove(&member.id),
                         "{} left ({why}), and had not joined",
                         member.id
                     );

@@ -46,8 +46,8 @@ impl Pair {
             (Value::Zxid(left), Value::Zxid(right)) => self.relate_zxids(*left, *right),
             (Value::Position(left), Value::Position(right)) => self.relate_positions(*left, *right),
             (Value::Session(left), Value::Session(right)) => {
-                let nobody = (*left == 0) == (*right == 0);
-                nobody
+                let agree_on_none = (*left == 0) == (*right == 0);
+                agree_on_none
                     && *self.sessions[0].entry(*left).or_insert(*right) == *right
                     && *self.sessions[1].entry(*right).or_insert(*left) == *left
             }

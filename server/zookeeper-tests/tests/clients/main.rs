@@ -86,7 +86,7 @@ fn main() {
     let mut trials = vec![
         trial("kazoo::one_node", 1, kazoo),
         trial("curator::one_node", 1, curator),
-        trial("zk_cli::every_verb", 1, zk_cli::every_verb),
+        trial("zk_cli::every_command", 1, zk_cli::every_command),
         trial("cli_mt::one_node", 1, cli_mt),
     ];
     if !servers::tests_reference() {
@@ -158,7 +158,7 @@ fn recipes(
     if lose {
         let line = program.line_with("attached ")?;
         let port =
-            line.rsplit(' ').next().and_then(|port| port.parse().ok()).ok_or("a port is told")?;
+            line.rsplit(' ').next().and_then(|port| port.parse().ok()).ok_or("it prints a port")?;
         servers.stop(port)?;
         program.send_line("gone")?;
         program.line_with("ok lose")?;

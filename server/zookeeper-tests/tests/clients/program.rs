@@ -15,7 +15,7 @@ use libtest_mimic::Failed;
 
 /// Maximum time of a wait: longer than the program's own two minutes, so that it can report the
 /// reason.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A running client.
 pub(crate) struct Program {
@@ -46,7 +46,7 @@ impl Program {
 
     /// Reads lines until one contains `wanted`, and returns it.
     pub(crate) fn line_with(&mut self, wanted: &str) -> Result<String, Failed> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while let Ok(line) =
             self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()))
         {
@@ -61,7 +61,7 @@ impl Program {
     /// Closes its input, waits until it exits, and requires success.
     pub(crate) fn end(mut self) -> Result<(), Failed> {
         self.stdin = None;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         // When both pipes are closed, it has exited or is about to.
         while let Ok(line) =
             self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()))

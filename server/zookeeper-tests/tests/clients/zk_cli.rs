@@ -16,7 +16,7 @@ use quorate_zookeeper_tests::{genuine::Genuine, tools::Tools};
 use crate::servers::Servers;
 
 /// All commands in the help of 3.9.
-const VERBS: &str = "help
+const COMMANDS: &str = "help
 create /z one
 create /z/e -e two
 create -e /z/e two
@@ -91,7 +91,7 @@ quit
 ";
 
 /// Runs the same commands against both servers and compares the output.
-pub(crate) fn every_verb(tools: &Tools, servers: &mut Servers) -> Result<(), Failed> {
+pub(crate) fn every_command(tools: &Tools, servers: &mut Servers) -> Result<(), Failed> {
     let reference = Genuine::start(tools, "").map_err(|error| format!("{error:#}"))?;
     let wanted = typed(tools, &reference.address().to_string())?;
     let found = typed(tools, &servers.hosts())?;
@@ -130,7 +130,7 @@ fn typed(tools: &Tools, place: &str) -> Result<[(&'static str, Vec<String>); 3],
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let mut stdin = child.stdin.take().ok_or("its input is open")?;
 
-    stdin.write_all(VERBS.replace("PLACE", place).as_bytes())?;
+    stdin.write_all(COMMANDS.replace("PLACE", place).as_bytes())?;
     drop(stdin);
     let output = child.wait_with_output()?;
     let lines = |bytes: &[u8]| -> Vec<String> {
@@ -149,9 +149,8 @@ fn typed(tools: &Tools, place: &str) -> Result<[(&'static str, Vec<String>); 3],
         answers[head + 1..=head + table].sort();
     }
 
-    let complaints =
-        lines(&output.stderr).into_iter().filter(|line| !line.starts_with('[')).collect();
-    Ok([("answers", answers), ("complaints", complaints), ("watch events", events)])
+    let errors = lines(&output.stderr).into_iter().filter(|line| !line.starts_with('[')).collect();
+    Ok([("answers", answers), ("errors", errors), ("watch events", events)])
 }
 
 /// Replaces values in a line that each server chooses.

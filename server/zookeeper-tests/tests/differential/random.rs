@@ -48,17 +48,17 @@ const PATHS: [&str; 12] = [
 struct SeededRandom(SplitMix64);
 
 impl SeededRandom {
-    fn roll(&mut self, sides: u64) -> u64 {
-        self.0.next_u64() % sides
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0.next_u64() % bound
     }
 
     fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        let at = self.roll(of.len() as u64);
+        let at = self.below(of.len() as u64);
         of[usize::try_from(at).expect("is small")]
     }
 
-    fn coin(&mut self, one_in: u64) -> bool {
-        self.roll(one_in) == 0
+    fn one_in(&mut self, odds: u64) -> bool {
+        self.below(odds) == 0
     }
 }
 
@@ -71,14 +71,14 @@ pub(crate) fn run(left: SocketAddr, right: SocketAddr, round: u64) {
     let mut pair = Pair::new(left, right);
     let mut conns: Vec<Conn> = (0..3).map(|_| pair.open()).collect();
     for sequence in 0..sequences {
-        let mut dice = SeededRandom(SplitMix64::seed_from_u64(round << 32 | sequence));
+        let mut random = SeededRandom(SplitMix64::seed_from_u64(round << 32 | sequence));
         let root = format!("/random-{round}-{sequence}");
         pair.note(&format!("sequence {sequence} of round {round}"));
         pair.expect(conns[0], &create(&root, b"", 0), 0);
-        let steps = 8 + dice.roll(12);
+        let steps = 8 + random.below(12);
         for _ in 0..steps {
-            let at = usize::try_from(dice.roll(3)).expect("is small");
-            step(&mut pair, &mut dice, &root, &mut conns[at]);
+            let at = usize::try_from(random.below(3)).expect("is small");
+            step(&mut pair, &mut random, &root, &mut conns[at]);
         }
 
         // Compare all that is left of the tree.
@@ -91,22 +91,22 @@ pub(crate) fn run(left: SocketAddr, right: SocketAddr, round: u64) {
     }
 }
 
-fn step(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: &mut Conn) {
-    if dice.coin(20) {
-        *conn = reopen(pair, dice, root, *conn);
+fn step(pair: &mut Pair, random: &mut SeededRandom, root: &str, conn: &mut Conn) {
+    if random.one_in(20) {
+        *conn = reopen(pair, random, root, *conn);
         return;
     }
-    if dice.coin(25) {
+    if random.one_in(25) {
         // Sent alone, because ZooKeeper handles an auth packet at once, before earlier requests
         // that it has not handled yet.
-        let user = dice.pick(&[&b"ann:a"[..], b"bob:b"]);
+        let user = random.pick(&[&b"ann:a"[..], b"bob:b"]);
         pair.call(*conn, &auth("digest", user));
         return;
     }
 
     let mut reads = false;
-    for _ in 0..=dice.roll(4) {
-        let request = any(dice, root);
+    for _ in 0..=random.below(4) {
+        let request = any(random, root);
         // Quorate may answer a read from a state that has later writes of the same client, if these
         // don't affect the result.
         if request.writes() && reads {
@@ -127,8 +127,8 @@ fn step(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: &mut Conn) {
 
 /// Closes or interrupts a connection and opens another, which may resume the session and its
 /// watches.
-fn reopen(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: Conn) -> Conn {
-    if dice.coin(2) {
+fn reopen(pair: &mut Pair, random: &mut SeededRandom, root: &str, conn: Conn) -> Conn {
+    if random.one_in(2) {
         pair.close_unordered(conn);
         return pair.open();
     }
@@ -136,7 +136,7 @@ fn reopen(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: Conn) -> C
     let seen = pair.seen(conn);
     pair.cut(conn);
     let conn = pair.connect(&Hello { session: Some(session), seen, ..Hello::default() });
-    let paths: Vec<String> = (0..5).map(|_| path(dice, root)).collect();
+    let paths: Vec<String> = (0..5).map(|_| path(random, root)).collect();
     let list =
         |at: usize| std::slice::from_ref(&paths[at]).iter().map(String::as_str).collect::<Vec<_>>();
     let lists: Vec<Vec<&str>> = (0..5).map(list).collect();
@@ -145,23 +145,23 @@ fn reopen(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: Conn) -> C
     conn
 }
 
-fn path(dice: &mut SeededRandom, root: &str) -> String {
-    format!("{root}{}", dice.pick(&PATHS))
+fn path(random: &mut SeededRandom, root: &str) -> String {
+    format!("{root}{}", random.pick(&PATHS))
 }
 
-fn version(dice: &mut SeededRandom) -> i32 {
-    dice.pick(&[-1, -1, -1, 0, 0, 1, 2])
+fn version(random: &mut SeededRandom) -> i32 {
+    random.pick(&[-1, -1, -1, 0, 0, 1, 2])
 }
 
-fn data(dice: &mut SeededRandom) -> Option<&'static [u8]> {
-    dice.pick(&[None, Some(&b""[..]), Some(b"x"), Some(b"longer data")])
+fn data(random: &mut SeededRandom) -> Option<&'static [u8]> {
+    random.pick(&[None, Some(&b""[..]), Some(b"x"), Some(b"longer data")])
 }
 
-fn entries(dice: &mut SeededRandom) -> &'static [(i32, &'static str, &'static str)] {
+fn entries(random: &mut SeededRandom) -> &'static [(i32, &'static str, &'static str)] {
     const READ: &[(i32, &str, &str)] = &[(1, "world", "anyone"), (31, "ip", "127.0.0.1")];
     const MINE: &[(i32, &str, &str)] = &[(31, "auth", "")];
     const NOTHING: &[(i32, &str, &str)] = &[(17, "world", "anyone")];
-    match dice.roll(20) {
+    match random.below(20) {
         0 => MINE,
         1 => READ,
         2 => NOTHING,
@@ -171,52 +171,61 @@ fn entries(dice: &mut SeededRandom) -> &'static [(i32, &'static str, &'static st
 }
 
 /// Returns a random write; as a step of a multi it may also be a check.
-fn write(dice: &mut SeededRandom, root: &str, step: bool) -> Request {
-    match dice.roll(if step { 12 } else { 11 }) {
+fn write(random: &mut SeededRandom, root: &str, step: bool) -> Request {
+    match random.below(if step { 12 } else { 11 }) {
         0..4 => {
-            let flags = dice.pick(&[0, 0, 0, 0, 1, 1, 2, 3]);
+            let flags = random.pick(&[0, 0, 0, 0, 1, 1, 2, 3]);
             let path =
-                if flags >= 2 { format!("{}/n-", path(dice, root)) } else { path(dice, root) };
-            create_as(dice.pick(&[1, 15]), &path, data(dice), entries(dice), flags)
+                if flags >= 2 { format!("{}/n-", path(random, root)) } else { path(random, root) };
+            create_as(random.pick(&[1, 15]), &path, data(random), entries(random), flags)
         }
-        4..6 => create_ttl(&path(dice, root), b"", dice.pick(&[5, 5, 6]), dice.pick(&[1 << 30, 0])),
-        6..8 => delete(&path(dice, root), version(dice)),
-        8..11 => set_data(&path(dice, root), data(dice), version(dice)),
-        _ => check(&path(dice, root), version(dice)),
+        4..6 => create_ttl(
+            &path(random, root),
+            b"",
+            random.pick(&[5, 5, 6]),
+            random.pick(&[1 << 30, 0]),
+        ),
+        6..8 => delete(&path(random, root), version(random)),
+        8..11 => set_data(&path(random, root), data(random), version(random)),
+        _ => check(&path(random, root), version(random)),
     }
 }
 
-fn any(dice: &mut SeededRandom, root: &str) -> Request {
-    let watch = dice.coin(3);
-    match dice.roll(30) {
+fn any(random: &mut SeededRandom, root: &str) -> Request {
+    let watch = random.one_in(3);
+    match random.below(30) {
         // Without `check`, whose refusal comes out of order when it is sent alone
         // (`tree::check_alone`).
-        0..10 => write(dice, root, false),
+        0..10 => write(random, root, false),
         10..13 => {
-            let steps: Vec<_> = (0..=dice.roll(4)).map(|_| write(dice, root, true)).collect();
+            let steps: Vec<_> = (0..=random.below(4)).map(|_| write(random, root, true)).collect();
             multi(&steps)
         }
         13 => {
-            let reads: Vec<_> = (0..=dice.roll(3))
+            let reads: Vec<_> = (0..=random.below(3))
                 .map(|_| {
-                    let path = path(dice, root);
-                    if dice.coin(2) { get_data(&path, watch) } else { get_children(&path, watch) }
+                    let path = path(random, root);
+                    if random.one_in(2) {
+                        get_data(&path, watch)
+                    } else {
+                        get_children(&path, watch)
+                    }
                 })
                 .collect();
             multi_read(&reads)
         }
-        14..16 => exists(&path(dice, root), watch),
-        16..18 => get_data(&path(dice, root), watch),
-        18 => get_children(&path(dice, root), watch),
-        19 => get_children2(&path(dice, root), watch),
-        20 => get_acl(&path(dice, root)),
-        21 => set_acl(&path(dice, root), entries(dice), version(dice)),
-        22..24 => add_watch(&path(dice, root), dice.pick(&[0, 1])),
-        24 => remove_watches(&path(dice, root), dice.pick(&[1, 2, 3])),
-        25 => check_watches(&path(dice, root), dice.pick(&[1, 2, 3])),
+        14..16 => exists(&path(random, root), watch),
+        16..18 => get_data(&path(random, root), watch),
+        18 => get_children(&path(random, root), watch),
+        19 => get_children2(&path(random, root), watch),
+        20 => get_acl(&path(random, root)),
+        21 => set_acl(&path(random, root), entries(random), version(random)),
+        22..24 => add_watch(&path(random, root), random.pick(&[0, 1])),
+        24 => remove_watches(&path(random, root), random.pick(&[1, 2, 3])),
+        25 => check_watches(&path(random, root), random.pick(&[1, 2, 3])),
         26 => get_ephemerals(root),
-        27 => get_all_children_number(&path(dice, root)),
-        28 => sync(&path(dice, root)),
+        27 => get_all_children_number(&path(random, root)),
+        28 => sync(&path(random, root)),
         _ => who_am_i(),
     }
 }

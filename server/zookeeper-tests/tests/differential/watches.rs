@@ -17,11 +17,11 @@ use crate::Script;
 pub(crate) const SCRIPTS: &[Script] = &[
     ("watches::every_kind_by_every_change", every_kind_by_every_change),
     ("watches::before_the_own_reply", before_the_own_reply),
-    ("watches::one_shot_is_told_once", one_shot_is_told_once),
+    ("watches::one_shot_fires_once", one_shot_fires_once),
     ("watches::several_of_one_connection", several_of_one_connection),
     ("watches::several_connections", several_connections),
     ("watches::multi_in_order", multi_in_order),
-    ("watches::refused_changes_tell_nothing", refused_changes_tell_nothing),
+    ("watches::refused_changes_fire_nothing", refused_changes_fire_nothing),
     ("watches::session_end", session_end),
     ("watches::persistent", persistent),
     ("watches::recursive", recursive),
@@ -105,7 +105,7 @@ fn before_the_own_reply(pair: &mut Pair) {
     pair.settle();
 }
 
-fn one_shot_is_told_once(pair: &mut Pair) {
+fn one_shot_fires_once(pair: &mut Pair) {
     let a = pair.open();
     let w = pair.open();
     pair.expect(a, &create("/once", b"", 0), 0);
@@ -183,7 +183,7 @@ fn multi_in_order(pair: &mut Pair) {
     pair.expect(a, &multi(&steps), 0);
 }
 
-fn refused_changes_tell_nothing(pair: &mut Pair) {
+fn refused_changes_fire_nothing(pair: &mut Pair) {
     let a = pair.open();
     let w = pair.open();
     pair.expect(a, &create("/refused", b"", 0), 0);
