@@ -257,8 +257,8 @@ fn run(
     let Head { zxid, digest, cluster, .. } = facts.head;
     if (state.last_zxid(), state.digest()) != (zxid, digest) || state.cluster() != Some(cluster) {
         return Err(damaged(format!(
-            "this build calculates digest {} at {}, the cluster had {digest} at {zxid}; replay it with the cluster's \
-             version",
+            "this build calculates digest {} at {}, the cluster had {digest} at {zxid}; replay it \
+             with the cluster's version",
             state.digest(),
             state.last_zxid()
         )));

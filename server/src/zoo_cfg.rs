@@ -153,7 +153,8 @@ const FAMILIES: &[(&str, &str)] = &[
     ),
     (
         "ssl.",
-        "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for clients",
+        "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for \
+         clients",
     ),
     ("sslQuorum", "TLS between nodes is set by the [tls] keys for peers"),
     ("portUnification", "see docs/zookeeper.md for TLS and plain clients side by side"),
@@ -208,8 +209,8 @@ pub fn read(
     };
     let notes = servers.iter().filter(|server| every_address(&server.host)).map(|server| {
         format!(
-            "{}: server.{} is at {}, where no other server reaches it: write its host name there, and the same list in the \
-             file of every server",
+            "{}: server.{} is at {}, where no other server reaches it: write its host name there, \
+             and the same list in the file of every server",
             server.place, server.id, server.host
         )
     });
@@ -278,7 +279,8 @@ fn convert_line(
 ) -> Result<(), ZooCfgError> {
     if key.starts_with("secureClientPort") {
         reading.notes.push(format!(
-            "{place}: {key} is not taken over: listen.zookeeper takes TLS once [tls] has a certificate for clients"
+            "{place}: {key} is not taken over: listen.zookeeper takes TLS once [tls] has a \
+             certificate for clients"
         ));
         return Ok(());
     }
@@ -395,8 +397,8 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
         None | Some("participant") => {}
         Some("observer") => {
             return Err(wrong(
-                "observers are no first members: leave the line out, and `quorate member add` that node when the cluster \
-                 is running",
+                "observers are no first members: leave the line out, and `quorate member add` that \
+                 node when the cluster is running",
             ));
         }
         Some(_) => return Err(wrong("the role is neither participant nor observer")),
@@ -432,7 +434,8 @@ fn own<'a>(
     let file_name = path.display();
     let text = file(&path).map_err(|error| {
         ZooCfgError(format!(
-            "{file_name} cannot be read: {error}; write the number of this server there, as for ZooKeeper"
+            "{file_name} cannot be read: {error}; write the number of this server there, as for \
+             ZooKeeper"
         ))
     })?;
 

@@ -52,8 +52,10 @@ fn an_ensemble_becomes_a_cluster() {
     assert_eq!(
         reading.notes,
         [
-            "zoo.cfg:3: initLimit is not needed: a follower may take as long as it needs to catch up",
-            "zoo.cfg:9: autopurge.purgeInterval is not needed: snapshots and logs are purged by themselves",
+            "zoo.cfg:3: initLimit is not needed: a follower may take as long as it needs to catch \
+             up",
+            "zoo.cfg:9: autopurge.purgeInterval is not needed: snapshots and logs are purged by \
+             themselves",
         ]
     );
 }
@@ -91,7 +93,8 @@ fn unknown_keys_and_families_are_named() {
     let hex = read("z", "jute.maxbuffer=0x1fffff\nminSessionTimeout=-1\n", &no_file).expect("good");
     assert_eq!(hex.settings.len(), 1);
     assert_eq!(setting(&hex, "zookeeper.max_buffer_bytes"), Some("2097151"));
-    let text = "dataDir=/d\nfoo.bar=1\nssl.keyStore.location=/x.jks\nsecureClientPort=2281\ngroup.1=1:2\nskipACL=no\n";
+    let text = "dataDir=/d\nfoo.bar=1\nssl.keyStore.location=/x.jks\nsecureClientPort=2281\n\
+                group.1=1:2\nskipACL=no\n";
     let reading = read("z", text, &no_file).expect("good");
     assert_eq!(reading.settings.len(), 1);
     assert_eq!(reading.notes.len(), 4, "{:?}", reading.notes);

@@ -208,7 +208,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 
             if !all.grants_required {
                 output.remark(
-                    "Reading, writing and calling need no grant now; `quorate access mode granted` changes that.",
+                    "Reading, writing and calling need no grant now; `quorate access mode granted` \
+                     changes that.",
                 );
             }
             output.show(&all.holders.iter().filter(is_listed).map(row).collect::<Vec<_>>())
@@ -216,12 +217,20 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Grant(args) => {
             let grant = args.grant()?;
             let zxid = admin.grant(&args.identity, std::slice::from_ref(&grant)).await?;
-            output.show(&json!({"identity": args.identity, "granted": grant.to_string(), "zxid": id(zxid.0)}))
+            output.show(&json!({
+                "identity": args.identity,
+                "granted": grant.to_string(),
+                "zxid": id(zxid.0),
+            }))
         }
         Commands::Revoke(args) => {
             let grant = args.grant()?;
             let zxid = admin.revoke(&args.identity, std::slice::from_ref(&grant)).await?;
-            output.show(&json!({"identity": args.identity, "revoked": grant.to_string(), "zxid": id(zxid.0)}))
+            output.show(&json!({
+                "identity": args.identity,
+                "revoked": grant.to_string(),
+                "zxid": id(zxid.0),
+            }))
         }
         Commands::Test(args) => {
             let grant = args.grant()?;
@@ -229,7 +238,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 
             if !result.grants_required {
                 output.remark(
-                    "Note: the mode is open, so it is allowed without a grant until `quorate access mode granted`.",
+                    "Note: the mode is open, so it is allowed without a grant until `quorate \
+                     access mode granted`.",
                 );
             }
             if result.acl_refuses {
@@ -251,7 +261,10 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let required = mode == Mode::Granted;
             let zxid = admin.require_grants(required).await?;
             if required && admin.access().await?.holders.is_empty() {
-                output.remark("No identity has a grant yet: every client is refused until `quorate access grant`.");
+                output.remark(
+                    "No identity has a grant yet: every client is refused until `quorate access \
+                     grant`.",
+                );
             }
 
             // The mode is set, whether or not the node answers this.
@@ -333,12 +346,18 @@ fn until(expires_ms: u64) -> String {
 pub async fn run_token(globals: &Globals, command: TokenCommands) -> Outcome {
     let admin = admin(globals)?;
     let output = globals.output();
+
     match command {
         TokenCommands::Ls => {
             let all = admin.access().await?;
             let row = |token: &quorate_client::admin::Token| {
                 let grants: Vec<String> = token.grants.iter().map(grant_text).collect();
-                json!({"token": token.name, "grants": grants, "expires": until(token.expires_ms), "note": token.note})
+                json!({
+                    "token": token.name,
+                    "grants": grants,
+                    "expires": until(token.expires_ms),
+                    "note": token.note,
+                })
             };
             output.show(&all.tokens.iter().map(row).collect::<Vec<_>>())
         }

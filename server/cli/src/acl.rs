@@ -91,8 +91,9 @@ pub fn parse(text: &str) -> Outcome<Vec<Acl>> {
             Some(entry) => {
                 let user = entry.identity.id.split(':').next().unwrap_or_default();
                 Err(Failure::usage(format!(
-                    "digest:{user}:... has no hash: an ACL names the base64 of a SHA-1, which `quorate whoami --auth \
-                     digest:{user}:PASSWORD` shows; or use auth:: with --auth"
+                    "digest:{user}:... has no hash: an ACL names the base64 of a SHA-1, which \
+                     `quorate whoami --auth digest:{user}:PASSWORD` shows; or use auth:: with \
+                     --auth"
                 )))
             }
             None => Ok(acl),

@@ -107,7 +107,8 @@ pub fn refused(status: Status) -> Failure {
     let text = match status.message() {
         // The message of the transport library says neither what happened nor what to do.
         "Timeout expired" => {
-            "no answer in time; it may still happen: look at the cluster, or allow more with --timeout"
+            "no answer in time; it may still happen: look at the cluster, or allow more with \
+             --timeout"
         }
         text => text,
     };

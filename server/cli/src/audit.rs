@@ -24,7 +24,12 @@ pub enum Commands {
     /// Example: quorate audit tail --follow
     Tail {
         /// Number of entries for each node.
-        #[arg(short = 'n', long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+        #[arg(
+            short = 'n',
+            long,
+            default_value_t = 20,
+            value_parser = clap::value_parser!(u32).range(1..=1_000)
+        )]
         last: u32,
         /// Continue to show new entries.
         #[arg(short, long)]

@@ -203,7 +203,8 @@ fn of_clocks(tested: &[&Tested]) -> Option<Finding> {
     let ahead = &latest.reply.peer_address;
     let behind = &earliest.reply.peer_address;
     let detail = format!(
-        "{ahead} is {differ_ms} ms ahead of {behind}; synchronise the clocks, for example with chrony"
+        "{ahead} is {differ_ms} ms ahead of {behind}; synchronise the clocks, for example with \
+         chrony"
     );
     Some(finding("clock", Verdict::Warning, detail))
 }
@@ -214,7 +215,8 @@ fn of_lists(tested: &[&Tested]) -> Option<Finding> {
     let first = lists.first()?;
 
     if lists.len() > 1 {
-        let text = "the nodes were started with different lists in --join; use the same list for all of them";
+        let text = "the nodes were started with different lists in --join; use the same list for \
+                    all of them";
         return Some(finding("join", Verdict::Critical, text));
     }
     if first.len() > tested.len() {

@@ -80,7 +80,13 @@ pub async fn run(globals: &Globals, args: Args) -> Outcome {
 
 /// Returns findings as JSON.
 pub fn rows(findings: &[Finding]) -> Vec<Value> {
-    let row = |found: &Finding| json!({"check": found.check, "verdict": found.verdict.name(), "detail": found.detail});
+    let row = |found: &Finding| {
+        json!({
+            "check": found.check,
+            "verdict": found.verdict.name(),
+            "detail": found.detail,
+        })
+    };
     findings.iter().map(row).collect()
 }
 
@@ -143,8 +149,8 @@ fn check_endpoint(host: &str, answer: &Result<v1::StatusReply, String>) -> Findi
         // The check of the quorum reports a node that belongs to no cluster yet, or has no leader.
         Ok(status) if !status.healthy && status.leader != 0 => {
             let detail = format!(
-                "{host}: node {} can't serve reads: it has no contact with a leader that has a quorum; check its \
-                 connection to the other nodes",
+                "{host}: node {} can't serve reads: it has no contact with a leader that has a \
+                 quorum; check its connection to the other nodes",
                 status.node
             );
             finding("endpoint", Verdict::Warning, detail)
@@ -187,7 +193,8 @@ fn check_quorum(status: &v1::StatusReply) -> Finding {
 }
 
 fn check_membership(status: &v1::StatusReply) -> Option<Finding> {
-    let detail = "the voters are changing: the old and the new ones both need a majority; the change completes by itself";
+    let detail = "the voters are changing: the old and the new ones both need a majority; the \
+                  change completes by itself";
     status.joint.then(|| finding("membership", Verdict::Warning, detail))
 }
 

@@ -120,7 +120,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let recipes = access::admin(globals)?.timeout(limit_of(globals, true));
             if let Err(error) = recipes.standard_recipes().await {
                 globals.output().remark(&format!(
-                    "The standard recipes are still being set up ({error}); `quorate recipe list` shows those that are there."
+                    "The standard recipes are still being set up ({error}); `quorate recipe list` \
+                     shows those that are there."
                 ));
             }
 

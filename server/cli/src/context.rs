@@ -76,14 +76,16 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             let endpoints = with_parameters(&endpoints, &flags(globals)?);
             Target::parse(&endpoints)?;
             if hosts::token_of(&endpoints).is_some() {
-                let text = "a token doesn't belong in the file of contexts; leave it out, and set QUORATE_TOKEN";
+                let text = "a token doesn't belong in the file of contexts; leave it out, and set \
+                            QUORATE_TOKEN";
                 return Err(Failure::usage(text));
             }
 
             if all.contexts.is_empty() {
                 all.current = Some(name.clone());
                 globals.output().remark(&format!(
-                    "{name} is the first context, so every command goes there now; QUORATE_ENDPOINTS and --endpoints go before it."
+                    "{name} is the first context, so every command goes there now; \
+                     QUORATE_ENDPOINTS and --endpoints go before it."
                 ));
             }
             all.contexts.insert(name, Context { endpoints });
@@ -105,7 +107,11 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                 .contexts
                 .iter()
                 .map(|(name, context)| {
-                    json!({"name": name, "endpoints": context.endpoints, "current": all.current.as_ref() == Some(name)})
+                    json!({
+                        "name": name,
+                        "endpoints": context.endpoints,
+                        "current": all.current.as_ref() == Some(name),
+                    })
                 })
                 .collect();
             return globals.output().show(&rows);

@@ -68,7 +68,13 @@ pub enum Commands {
         #[arg(long, short)]
         recursive: bool,
         /// Fail unless this is the version of the znode.
-        #[arg(long, short = 'v', default_value_t = -1, allow_negative_numbers = true, conflicts_with = "recursive")]
+        #[arg(
+            long,
+            short = 'v',
+            default_value_t = -1,
+            allow_negative_numbers = true,
+            conflicts_with = "recursive"
+        )]
         version: i32,
     },
     /// Delete a znode and everything below it, like `rm --recursive`.
@@ -172,7 +178,12 @@ pub struct CreateArgs {
     ephemeral: bool,
     /// With --ephemeral: how long the znode stays if this command is killed or loses its
     /// connection; 1s to 5m.
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = recipes::session_timeout)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "10s",
+        value_parser = recipes::session_timeout
+    )]
     session_timeout: Duration,
     /// Append the next number of the parent to the name, with ten digits.
     #[arg(long, short)]
@@ -279,9 +290,12 @@ async fn get(globals: &Globals, path: String, raw: bool, reading: Reading) -> Ou
 
     if output.is_json() {
         let (data, encoding) = output::data(data.as_deref());
-        return output.show(
-                    &json!({"path": path, "data": data, "encoding": encoding, "stat": output::stat(&node.stat)}),
-                );
+        return output.show(&json!({
+            "path": path,
+            "data": data,
+            "encoding": encoding,
+            "stat": output::stat(&node.stat),
+        }));
     }
     let data = data.unwrap_or_default();
     if raw { output.raw(&data) } else { output.data(&data) }

@@ -124,7 +124,8 @@ fn prepare(dir: &Path, force: bool) -> Outcome {
         Ok(true) if !force => Err(Failure::new(
             Exit::Conflict,
             format!(
-                "{}: the folder is not empty; name another, or add --force to write over what is there",
+                "{}: the folder is not empty; name another, or add --force to write over what is \
+                 there",
                 dir.display()
             ),
         )),

@@ -129,7 +129,8 @@ fn read_file(file: &str) -> Outcome<Vec<u8>> {
     source.take(FILE_MAX_BYTES as u64 + 1).read_to_end(&mut content).map_err(unreadable)?;
     if content.len() > FILE_MAX_BYTES {
         return Err(Failure::usage(format!(
-            "{file} has more than {FILE_MAX_BYTES} bytes; expected at most {MAX_BYTES}: split it into several sets"
+            "{file} has more than {FILE_MAX_BYTES} bytes; expected at most {MAX_BYTES}: split it \
+             into several sets"
         )));
     }
     Ok(content)
@@ -167,7 +168,12 @@ async fn get(globals: &Globals, name: String, version: Option<u32>) -> Outcome {
 
     if output.is_json() {
         let (document, encoding) = crate::output::data(Some(&document));
-        return output.show(&json!({"set": set.name, "version": version, "document": document, "encoding": encoding}));
+        return output.show(&json!({
+            "set": set.name,
+            "version": version,
+            "document": document,
+            "encoding": encoding,
+        }));
     }
     print_document(output, &document)
 }
@@ -247,7 +253,12 @@ async fn log(globals: &Globals, name: String) -> Outcome {
         }
         let time = date(i64::try_from(version.time_ms / 1_000).unwrap_or(i64::MAX));
         // As text, since numbers are aligned to the right.
-        json!({"version": version.number.to_string(), "time": time, "who": who.as_deref().map(cell), "message": cell(message)})
+        json!({
+            "version": version.number.to_string(),
+            "time": time,
+            "who": who.as_deref().map(cell),
+            "message": cell(message),
+        })
     });
     output.show(&rows.collect::<Value>())
 }

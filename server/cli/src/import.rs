@@ -158,16 +158,16 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         globals.output().show(&summary)?;
     } else {
         globals.output().line(&format!(
-            "{} files and {} folders, {} bytes in {seconds:.1} s; {} in parts, {} replaced; skipped {} symbolic links and \
-             {} special files; {} failed",
+            "{} files and {} folders, {} bytes in {seconds:.1} s; {} in parts, {} replaced; \
+             skipped {} symbolic links and {} special files; {} failed",
             done.files,
-done.folders,
-done.bytes,
-done.in_parts,
-done.replaced,
-found.links,
-found.special,
-problems.len()
+            done.folders,
+            done.bytes,
+            done.in_parts,
+            done.replaced,
+            found.links,
+            found.special,
+            problems.len()
         ))?;
     }
 
@@ -189,8 +189,10 @@ pub fn bar(globals: &Globals, bytes: u64, activity: &'static str) -> ProgressBar
 }
 
 /// Why commands for files refuse the znodes of recipes.
-pub(super) const RECIPES_ONLY: &str = "what is there belongs to the recipes, and only they write it (queues, holders and \
-                                       waiters would not survive as files); `quorate snapshot save` and `restore` keep it whole";
+pub(super) const RECIPES_ONLY: &str = "what is there belongs to the recipes, and only they write \
+                                       it (queues, holders and waiters would not survive as \
+                                       files); `quorate snapshot save` and `restore` keep it \
+                                       whole";
 
 /// Whether a path belongs to the recipes.
 pub(super) fn is_recipe_znode(path: &str) -> bool {
@@ -559,7 +561,8 @@ async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, ItemErro
         Put::Replaced => Ok(true),
         Put::HasChildren => {
             let text = format!(
-                "{}: {} has children, so it can't become a file; delete it first, with `quorate rm --recursive`",
+                "{}: {} has children, so it can't become a file; delete it first, with `quorate rm \
+                 --recursive`",
                 item.file.display(),
                 item.path
             );

@@ -165,7 +165,8 @@ pub async fn fetch_into(
     let found = hex::encode(hash.finalize());
     if size != manifest.size || found != manifest.sha256 {
         return Err(Failure::failed(format!(
-            "{path}: the parts make {size} bytes with sha256 {found}, the manifest says {} and {}; import it again",
+            "{path}: the parts make {size} bytes with sha256 {found}, the manifest says {} and {}; \
+             import it again",
             manifest.size, manifest.sha256
         )));
     }

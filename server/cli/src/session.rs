@@ -43,6 +43,7 @@ pub enum Commands {
 /// Errors: NotFound for an unknown session; those of the cluster.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let mut admin = admin::connect(globals).await?;
+
     match command {
         Commands::Ls => {
             let mut rows = Vec::new();

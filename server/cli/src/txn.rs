@@ -170,6 +170,7 @@ mod tests {
             step("guard /l 77").expect("one"),
             Step::Guard { path: "/l".into(), token: Zxid(77) }
         );
+
         for wrong in ["", "sit /a", "check /a", "guard /a x"] {
             assert_eq!(step(wrong).expect_err(wrong).exit, Exit::Usage);
         }

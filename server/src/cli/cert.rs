@@ -65,7 +65,11 @@ pub enum Commands {
         #[arg(long, value_name = "DIR", default_value = ".")]
         dir: PathBuf,
         /// How long the CAs are valid, in days.
-        #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+        #[arg(
+            long,
+            default_value_t = 3_650,
+            value_parser = clap::value_parser!(u32).range(1..=36_500)
+        )]
         days: u32,
     },
     /// Create the certificates of a node: one for other nodes, which contains its member number,
@@ -131,7 +135,8 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             );
             write(globals, &dir, made)?;
             globals.output().remark(&format!(
-                "Keep {0}/*.key where no server is: anyone who has them can create members and clients.\n\
+                "Keep {0}/*.key where no server is: anyone who has them can create members and \
+                 clients.\n\
                  Next, for each node: quorate cert node --dir {0} --id 1 --host db1",
                 dir.display()
             ));
@@ -160,10 +165,16 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             let out = place.out();
             write(globals, out, made)?;
             globals.output().remark(&format!(
-                "Next, copy node-{id}-*.crt, node-{id}-*.key, {PEER_CA}.crt and {CLIENT_CA}.crt to that node, and into its \
-                 configuration:\n\n\
-                 [tls.peer]\ncert = \"node-{id}-peer.crt\"\nkey = \"node-{id}-peer.key\"\nca = \"{PEER_CA}.crt\"\n\n\
-                 [tls.client]\ncert = \"node-{id}-client.crt\"\nkey = \"node-{id}-client.key\"\nca = \"{CLIENT_CA}.crt\"\n"
+                "Next, copy node-{id}-*.crt, node-{id}-*.key, {PEER_CA}.crt and {CLIENT_CA}.crt \
+                 to that node, and into its configuration:\n\n\
+                 [tls.peer]\n\
+                 cert = \"node-{id}-peer.crt\"\n\
+                 key = \"node-{id}-peer.key\"\n\
+                 ca = \"{PEER_CA}.crt\"\n\n\
+                 [tls.client]\n\
+                 cert = \"node-{id}-client.crt\"\n\
+                 key = \"node-{id}-client.key\"\n\
+                 ca = \"{CLIENT_CA}.crt\"\n"
             ));
             Ok(())
         }
@@ -182,8 +193,8 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             let out = place.out();
             write(globals, out, [(file.clone(), made)])?;
             globals.output().remark(&format!(
-                "Next: quorate whoami --endpoints quorates://db1 --tls-ca {}/{CLIENT_CA}.crt --tls-cert {1}/{file}.crt \
-                 --tls-key {1}/{file}.key",
+                "Next: quorate whoami --endpoints quorates://db1 --tls-ca {}/{CLIENT_CA}.crt \
+                 --tls-cert {1}/{file}.crt --tls-key {1}/{file}.key",
                 place.dir.display(),
                 out.display()
             ));
@@ -238,7 +249,8 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
         written.map_err(|error| Failure::failed(format!("{}: {error}", list.display())))?;
         rows.push(json!({"written": list.display().to_string(), "added": own.len()}));
         globals.output().remark(&format!(
-            "Next, copy {} to every node whose configuration has it as {section}.crl; nodes take it without a restart.",
+            "Next, copy {} to every node whose configuration has it as {section}.crl; nodes take \
+             it without a restart.",
             list.display()
         ));
     }
@@ -352,6 +364,7 @@ fn describe(file: &Path) -> Outcome<Vec<Value>> {
     let found = certificates(file)?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
         as i64;
+
     found
         .iter()
         .map(|der| {

@@ -58,7 +58,13 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         let mapped: Vec<_> = reading
             .settings
             .iter()
-            .map(|(key, _, origin)| json!({"key": key, "value": settings[key].value, "origin": origin}))
+            .map(|(key, _, origin)| {
+                json!({
+                    "key": key,
+                    "value": settings[key].value,
+                    "origin": origin,
+                })
+            })
             .collect();
         return output.show(&json!({"settings": mapped, "notes": reading.notes}));
     }

@@ -98,9 +98,10 @@ async fn bundle(globals: &Globals, file: Option<PathBuf>) -> Outcome {
     globals.output().show(
         &json!({"file": file.display().to_string(), "nodes": answered, "asked": nodes.len()}),
     )?;
-    globals
-        .output()
-        .remark("Read it before you send it to somebody: it has addresses, paths of znodes and names of users.");
+    globals.output().remark(
+        "Read it before you send it to somebody: it has addresses, paths of znodes and names \
+         of users.",
+    );
     Ok(())
 }
 
@@ -180,7 +181,13 @@ fn write_archive(
             }
         };
 
-        let setting = |setting: &v1::Setting| json!({"key": setting.key, "value": setting.value, "origin": setting.origin});
+        let setting = |setting: &v1::Setting| {
+            json!({
+                "key": setting.key,
+                "value": setting.value,
+                "origin": setting.origin,
+            })
+        };
         let settings: Value = debug.settings.iter().map(setting).collect();
         add(format!("{folder}/status.json"), &format!("{status:#}\n"))?;
         add(format!("{folder}/settings.json"), &format!("{settings:#}\n"))?;

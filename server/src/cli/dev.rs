@@ -237,8 +237,8 @@ fn user_cache(globals: &Globals) -> Option<PathBuf> {
     };
 
     globals.output().remark(&format!(
-        "There is no cache for compiled recipes, so each new cluster compiles them: {problem}; name a folder of your \
-         own in {}.",
+        "There is no cache for compiled recipes, so each new cluster compiles them: {problem}; \
+         name a folder of your own in {}.",
         UserCache::VARIABLE
     ));
     None
@@ -273,15 +273,17 @@ fn load_or_create_layout(globals: &Globals, args: &Args, dir: &Path) -> Outcome<
             let nodes = layout.ports.len();
             if args.nodes.is_some_and(|requested| usize::from(requested) != nodes) {
                 let text = format!(
-                    "{} holds a cluster of {nodes} nodes; leave --nodes out, or name another folder",
+                    "{} holds a cluster of {nodes} nodes; leave --nodes out, or name another \
+                     folder",
                     dir.display()
                 );
                 return Err(Failure::usage(text));
             }
             if args.random_ports && has_default_ports(&layout) {
-                globals
-                    .output()
-                    .remark("The nodes know each other by their ports, so those of the data are used again.");
+                globals.output().remark(
+                    "The nodes know each other by their ports, so those of the data are used \
+                     again.",
+                );
             }
             layout
         }
@@ -569,7 +571,8 @@ impl Dev {
             text += &format!("  export PATH='{quoted}':$PATH\n");
         }
         text += &format!("  export QUORATE_ENDPOINTS={}\n", endpoints.join(","));
-        text += "  quorate create /hello world\n  quorate watch / --recursive\n  quorate cluster status\n";
+        text += "  quorate create /hello world\n  quorate watch / --recursive\n  quorate cluster \
+                 status\n";
         output.line(&text)
     }
 

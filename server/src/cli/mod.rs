@@ -45,7 +45,8 @@ pub mod parts {
     name = "quorate",
     version,
     about = "A coordination server and its command line",
-    after_help = "First steps: quorate dev, then quorate create /hello world. Global flags: quorate options.",
+    after_help = "First steps: quorate dev, then quorate create /hello world. Global flags: \
+                  quorate options.",
     max_term_width = 100
 )]
 pub struct Cli {
@@ -288,7 +289,8 @@ fn options(output: Output) -> Outcome {
         text += &format!("  {short}--{long:<15} {help}\n");
     }
 
-    text += "\nKeys of the configuration (file: [section] key; environment: QUORATE_SECTION__KEY; flag: --set KEY=VALUE):\n";
+    text += "\nKeys of the configuration (file: [section] key; environment: QUORATE_SECTION__KEY; \
+             flag: --set KEY=VALUE):\n";
     for key in quorate_node::config::KEYS {
         let default = if key.default.is_empty() { "-" } else { key.default };
         text += &format!("  {:<26} {default:<18} {}\n", key.name, key.about);

@@ -367,7 +367,8 @@ fn spawn_readiness(config: &Config, context: &Arc<NodeContext>) {
     let awaits_init = is_new && !creates;
     if awaits_init {
         tracing::info!(
-            "this node belongs to no cluster yet: when all nodes of --join run, `quorate cluster init` makes one"
+            "this node belongs to no cluster yet: when all nodes of --join run, `quorate cluster \
+             init` makes one"
         );
     }
 
@@ -421,8 +422,8 @@ async fn become_ready(context: &NodeContext, creates: bool) -> Outcome {
     if creates {
         create_cluster(context).await.map_err(|failure| {
             let text = format!(
-                "the cluster of this one node can't be created (cluster.single): {}; remove the setting and run \
-                 `quorate cluster init --single` to try it by hand",
+                "the cluster of this one node can't be created (cluster.single): {}; remove the \
+                 setting and run `quorate cluster init --single` to try it by hand",
                 failure.text
             );
             Failure::failed(text)

@@ -121,8 +121,8 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
 pub fn recover(globals: &Globals, args: RecoverArgs) -> Outcome {
     if !args.force_new_cluster {
         return Err(Failure::usage(
-            "what only the lost nodes had acknowledged would be gone for good; if the majority cannot come back, say so \
-             with --force-new-cluster",
+            "what only the lost nodes had acknowledged would be gone for good; if the majority \
+             cannot come back, say so with --force-new-cluster",
         ));
     }
 
@@ -160,7 +160,8 @@ fn start_line(data: &Path, member: &Member) -> String {
         .any(|address| !address.is_empty() && !is_loopback(address))
     {
         line.push_str(
-            " --config FILE\nFILE configures its certificates. On a trusted network, --insecure works without them.",
+            " --config FILE\nFILE configures its certificates. On a trusted network, --insecure \
+             works without them.",
         );
     }
     line
@@ -308,7 +309,8 @@ mod tests {
         );
         assert_eq!(
             start_line(Path::new("my data"), &at("127.0.0.2:1", "127.0.0.2:2")),
-            "Start it: quorate serve --data 'my data' --listen 127.0.0.2:1 --peer-listen 127.0.0.2:2"
+            "Start it: quorate serve --data 'my data' --listen 127.0.0.2:1 --peer-listen \
+             127.0.0.2:2"
         );
         assert_eq!(shell_quoted("it's"), r"'it'\''s'");
 

@@ -32,7 +32,8 @@ pub const ALERTS: &[Alert] = &[
         expression: "quorate_raft_has_leader == 0",
         lasts: "15s",
         summary: "{{ $labels.instance }} knows no leader and can't serve requests",
-        action: "Run `quorate check`. Start nodes that are down, and check the network between them",
+        action: "Run `quorate check`. Start nodes that are down, and check the network between \
+                 them",
     },
     Alert {
         name: "QuorateDataMismatch",
@@ -48,13 +49,15 @@ pub const ALERTS: &[Alert] = &[
         expression: "quorate_disk_low == 1",
         lasts: "0s",
         summary: "The disk of {{ $labels.instance }} is nearly full",
-        action: "Free space. If a majority of the nodes is affected, the cluster only accepts deletes",
+        action: "Free space. If a majority of the nodes is affected, the cluster only accepts \
+                 deletes",
     },
     Alert {
         name: "QuorateNoSpareNode",
         severity: CRITICAL,
         // A cluster of one or two nodes never has a spare one.
-        expression: "quorate_raft_fault_margin <= 0 and max_over_time(quorate_raft_fault_margin[7d]) > 0",
+        expression: "quorate_raft_fault_margin <= 0 and \
+                     max_over_time(quorate_raft_fault_margin[7d]) > 0",
         lasts: "1m",
         summary: "The next node that fails stops all writes",
         action: "Run `quorate member ls`, and start or replace the missing node",
@@ -64,7 +67,8 @@ pub const ALERTS: &[Alert] = &[
         severity: CRITICAL,
         expression: "quorate_part_plan_failing > 0",
         lasts: "1m",
-        summary: "No plan can be made for the group {{ $labels.group }}, so its partitions get no new owners",
+        summary: "No plan can be made for the group {{ $labels.group }}, so its partitions get no \
+                  new owners",
         action: "Run `quorate part describe`: it shows the reason",
     },
     Alert {
@@ -80,7 +84,8 @@ pub const ALERTS: &[Alert] = &[
         severity: CRITICAL,
         expression: "max by (recipe, status, reason) (quorate_recipe_failing) > 0",
         lasts: "1m",
-        summary: "The recipe instance {{ $labels.recipe }} is {{ $labels.status }}: {{ $labels.reason }}",
+        summary: "The recipe instance {{ $labels.recipe }} is {{ $labels.status }}: \
+                  {{ $labels.reason }}",
         action: "Run `quorate check`: it names the hook that fails, and the next step",
     },
     Alert {
@@ -105,7 +110,8 @@ pub const ALERTS: &[Alert] = &[
         expression: "count(quorate_up) < max_over_time(count(quorate_up)[1d:1m])",
         lasts: "5m",
         summary: "Fewer nodes report metrics than before",
-        action: "Start or replace the missing node. The alert ends after a day if you have removed it",
+        action: "Start or replace the missing node. The alert ends after a day if you have \
+                 removed it",
     },
     Alert {
         name: "QuorateLeaderChanges",
@@ -134,7 +140,8 @@ pub const ALERTS: &[Alert] = &[
     Alert {
         name: "QuorateRequestsRefused",
         severity: WARNING,
-        expression: "sum by (instance, code) (rate(quorate_requests_total{code=~\"NoLeader|Overloaded\"}[5m])) > 0",
+        expression: "sum by (instance, code) \
+                     (rate(quorate_requests_total{code=~\"NoLeader|Overloaded\"}[5m])) > 0",
         lasts: "5m",
         summary: "{{ $labels.instance }} refuses requests with {{ $labels.code }}",
         action: "Look the code up in docs/errors.md",
@@ -142,7 +149,8 @@ pub const ALERTS: &[Alert] = &[
     Alert {
         name: "QuorateRequestsSlow",
         severity: WARNING,
-        expression: "histogram_quantile(0.99, sum by (instance, le) (rate(quorate_request_seconds_bucket[5m]))) > 1",
+        expression: "histogram_quantile(0.99, sum by (instance, le) \
+                     (rate(quorate_request_seconds_bucket[5m]))) > 1",
         lasts: "10m",
         summary: "The 99th percentile of request times on {{ $labels.instance }} is above 1 s",
         action: "Look at the dashboard: the disk, the CPU time and the size of requests",
@@ -161,7 +169,8 @@ pub const ALERTS: &[Alert] = &[
         expression: "quorate_part_moving_partitions > 0",
         lasts: "1h",
         summary: "Partitions of the group {{ $labels.group }} have been moving for an hour",
-        action: "Run `quorate part describe`: a member may not confirm that it has given a partition up",
+        action: "Run `quorate part describe`: a member may not confirm that it has given a \
+                 partition up",
     },
     Alert {
         name: "QuorateVersionsDiffer",
@@ -176,8 +185,11 @@ pub const ALERTS: &[Alert] = &[
 /// Returns the rules as a file for Prometheus.
 pub fn rules() -> String {
     let mut text = String::from(
-        "# Alert rules for Prometheus: add the file to `rule_files`.\n# Written by `quorate monitoring alerts`.\ngroups:\n  \
-         - name: quorate\n    rules:\n",
+        "# Alert rules for Prometheus: add the file to `rule_files`.\n\
+         # Written by `quorate monitoring alerts`.\n\
+         groups:\n\
+         \x20 - name: quorate\n\
+         \x20   rules:\n",
     );
     for Alert { name, severity, expression, lasts, summary, action } in ALERTS {
         // Every JSON string is also one in YAML.
@@ -188,8 +200,14 @@ pub fn rules() -> String {
         // Writing into a string can't fail.
         let _ = write!(
             text,
-            "      - alert: {name}\n        expr: {expression}\n        for: {lasts}\n        labels:\n          severity: \
-             {severity}\n        annotations:\n          summary: {summary}\n          description: {action}\n"
+            "      - alert: {name}\n\
+             \x20       expr: {expression}\n\
+             \x20       for: {lasts}\n\
+             \x20       labels:\n\
+             \x20         severity: {severity}\n\
+             \x20       annotations:\n\
+             \x20         summary: {summary}\n\
+             \x20         description: {action}\n"
         );
     }
     text

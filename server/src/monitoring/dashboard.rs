@@ -28,13 +28,15 @@ const OVERVIEW: &[(&str, &str, &str, &str)] = &[
     ),
     (
         "Request time, 99th percentile",
-        "histogram_quantile(0.99, sum by (op, le) (rate(quorate_request_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
+        "histogram_quantile(0.99, sum by (op, le) \
+         (rate(quorate_request_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
         "{{op}}",
         "s",
     ),
     (
         "Disk sync time, 99th percentile",
-        "histogram_quantile(0.99, sum by (instance, le) (rate(quorate_wal_fsync_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
+        "histogram_quantile(0.99, sum by (instance, le) \
+         (rate(quorate_wal_fsync_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
         "{{instance}}",
         "s",
     ),
@@ -52,7 +54,13 @@ fn panel(id: u64, kind: &str, title: &str, about: &str, unit: &str, targets: &[T
     let targets: Vec<Value> = targets
         .iter()
         .zip('A'..)
-        .map(|((expression, legend), name)| json!({"expr": expression, "legendFormat": legend, "refId": name}))
+        .map(|((expression, legend), name)| {
+            json!({
+                "expr": expression,
+                "legendFormat": legend,
+                "refId": name,
+            })
+        })
         .collect();
     json!({
         "id": id,
@@ -60,7 +68,10 @@ fn panel(id: u64, kind: &str, title: &str, about: &str, unit: &str, targets: &[T
         "title": title,
         "description": about,
         "datasource": {"type": "prometheus", "uid": "${datasource}"},
-        "fieldConfig": {"defaults": {"unit": unit, "min": if unit == "none" { Value::Null } else { json!(0) }}, "overrides": []},
+        "fieldConfig": {
+            "defaults": {"unit": unit, "min": if unit == "none" { Value::Null } else { json!(0) }},
+            "overrides": [],
+        },
         "targets": targets,
     })
 }
@@ -154,7 +165,12 @@ pub fn dashboard() -> Value {
         "refresh": "30s",
         "time": {"from": "now-3h", "to": "now"},
         "templating": {"list": [
-            {"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus"},
+            {
+                "name": "datasource",
+                "label": "Data source",
+                "type": "datasource",
+                "query": "prometheus",
+            },
             {
                 "name": "instance",
                 "label": "Node",

@@ -126,10 +126,11 @@ fn a_node_serves_with_its_certificates_and_takes_new_ones_on_sighup() {
     let ports = quorate_seam::free_ports(4).expect("free ones");
     let [client, peer, http, zookeeper] = [0, 1, 2, 3].map(|n| format!("127.0.0.1:{}", ports[n]));
     let config = format!(
-        "[node]\ndata = \"data\"\n[listen]\nclient = \"{client}\"\npeer = \"{peer}\"\nhttp = \"{http}\"\n\
-         zookeeper = \"{zookeeper}\"\n[tls]\nreload_ms = 86400000\n\
-         [tls.peer]\ncert = \"c/node-1-peer.crt\"\nkey = \"c/node-1-peer.key\"\nca = \"c/peer-ca.crt\"\n\
-         [tls.client]\ncert = \"c/node-1-client.crt\"\nkey = \"c/node-1-client.key\"\nca = \"c/client-ca.crt\"\n"
+        "[node]\ndata = \"data\"\n[listen]\nclient = \"{client}\"\npeer = \"{peer}\"\nhttp = \
+         \"{http}\"\nzookeeper = \"{zookeeper}\"\n[tls]\nreload_ms = 86400000\n[tls.peer]\ncert = \
+         \"c/node-1-peer.crt\"\nkey = \"c/node-1-peer.key\"\nca = \"c/peer-ca.crt\"\n[tls.client]\n\
+         cert = \"c/node-1-client.crt\"\nkey = \"c/node-1-client.key\"\nca = \
+         \"c/client-ca.crt\"\n"
     );
     fs::write(at.join("q.toml"), config).expect("a file");
     json(at, &["serve", "--config", "q.toml", "--check-config"]);

@@ -223,7 +223,8 @@ fn run(
     Ok(match operation {
         "close" => wait(client.close(), cancelled)?.into(),
         "create" => {
-            json!({"path": wait(client.create(path, data(&step["data"]), create_options(step)), cancelled)?.path})
+            let create = client.create(path, data(&step["data"]), create_options(step));
+            json!({"path": wait(create, cancelled)?.path})
         }
         "get" => {
             let node = wait(client.get(path, local), cancelled)?;
@@ -291,7 +292,12 @@ fn run_watch(
             let changes = wait(get(&objects.watches, &step["watch"]).next_batch(1), cancelled)?;
             let change = changes.first().expect("the watch continues");
             let data = text_of(change.data.as_deref());
-            json!({"kind": change.kind, "path": change.path, "zxid": change.zxid.to_string(), "data": data})
+            json!({
+                "kind": change.kind,
+                "path": change.path,
+                "zxid": change.zxid.to_string(),
+                "data": data,
+            })
         }
         "stop" => {
             get(&objects.watches, &step["watch"]).stop();

@@ -195,7 +195,10 @@ fn files_are_evaluated_and_checked_without_a_server() {
     assert!(code == Some(0) && text.contains("\"v2\""), "{text}");
     fs::write(dir.path().join("now.json"), {
         let rule = json!({"if": [{">": [{"var": "$flagd.timestamp"}, 1_700_000_000]}, "a", "b"]});
-        json!({"flags": {"x": {"state": "ENABLED", "variants": {"a": 1, "b": 2}, "targeting": rule}}}).to_string()
+        json!({
+            "flags": {"x": {"state": "ENABLED", "variants": {"a": 1, "b": 2}, "targeting": rule}},
+        })
+        .to_string()
     })
     .expect("writable");
     let (_, text) = run(&["flags", "eval", "--file", "now.json", "x", "-o", "json"]);
@@ -444,7 +447,10 @@ fn a_document_must_match_the_schema_of_its_set() {
 #[test]
 fn control_characters_of_others_reach_no_terminal() {
     let setup = Setup::new();
-    setup.run("quorate flags set app app.json --message \"$(printf 'red \\033[31m\\nand \\302\\233 more')\"");
+    setup.run(
+        "quorate flags set app app.json --message \"$(printf 'red \\033[31m\\nand \\302\\233 \
+         more')\"",
+    );
     for line in ["quorate flags log app", "quorate flags log app -o json"] {
         let text = setup.run(line);
         assert!(
@@ -474,7 +480,8 @@ fn publishers_and_devices_need_only_their_grants() {
     let writer = token(
         "quorate token create writer --grant write:/flags/app --grant write:/flags/.history/app",
     );
-    let both = "--grant read:/flags/app --grant write:/flags/app --grant read:/flags/.history/app --grant write:/flags/.history/app";
+    let both = "--grant read:/flags/app --grant write:/flags/app --grant read:/flags/.history/app \
+                --grant write:/flags/.history/app";
     let publisher = token(&format!("quorate token create publisher {both}"));
     setup.run("quorate access mode granted");
 

@@ -8,7 +8,8 @@ use crate::serve::Serve;
 #[test]
 fn filters_and_events_use_the_module_names_of_the_first_release() {
     let data = tempfile::tempdir().expect("a directory");
-    let level = "log.level=off,quorate_server::cli=info,quorate_server::raft::opening=info,quorate_server::session=debug";
+    let level = "log.level=off,quorate_server::cli=info,quorate_server::raft::opening=info,\
+                 quorate_server::session=debug";
     let mut node = Serve::start(data.path(), "true", &["--set", level]);
 
     node.succeeds(&["cluster", "init", "--single"]);

@@ -95,7 +95,8 @@ impl Setup {
         let out = file("");
         let go = file(".go");
         format!(
-            "echo $QUORATE_FENCING_TOKEN $$ > {out}; while [ ! -e {go} ]; do sleep 0.05; done; exit 7"
+            "echo $QUORATE_FENCING_TOKEN $$ > {out}; while [ ! -e {go} ]; do sleep 0.05; done; \
+             exit 7"
         )
     }
 

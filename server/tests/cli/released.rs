@@ -80,9 +80,15 @@ async fn znode(client: &Client, path: &str) -> Option<Value> {
     let acl: Vec<String> =
         acl.iter().map(|entry| format!("{}:{}", entry.identity, entry.permissions.0)).collect();
     Some(json!({
-        "path": path, "sha256": hash, "bytes": bytes, "czxid": stat.czxid.0.to_string(), "mzxid": stat.mzxid.0.to_string(),
+        "path": path,
+        "sha256": hash,
+        "bytes": bytes,
+        "czxid": stat.czxid.0.to_string(),
+        "mzxid": stat.mzxid.0.to_string(),
         "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
-        "ephemeral_owner": stat.ephemeral_owner.0.to_string(), "children": stat.num_children, "acl": acl,
+        "ephemeral_owner": stat.ephemeral_owner.0.to_string(),
+        "children": stat.num_children,
+        "acl": acl,
     }))
 }
 

@@ -186,8 +186,9 @@ fn a_cluster_of_three_is_restored_and_moved_as_the_documentation_says() {
     let mut hosts = Hosts::new();
     let all = ["db1", "db2", "db3"];
     for host in all {
-        let serve = "quorate serve --data /var/lib/quorate --join db1:2381,db2:2381,db3:2381 --listen HOST:2281 \
-                     --peer-listen HOST:2381 --http-listen HOST:9181 --config /etc/quorate/quorate.toml";
+        let serve = "quorate serve --data /var/lib/quorate --join db1:2381,db2:2381,db3:2381 \
+                     --listen HOST:2281 --peer-listen HOST:2381 --http-listen HOST:9181 --config \
+                     /etc/quorate/quorate.toml";
         hosts.types(host, &serve.replace("HOST", host));
     }
     hosts.types("db1", "quorate cluster init --endpoints db1:2281 --timeout 60s");
@@ -226,8 +227,9 @@ fn a_cluster_of_three_is_restored_and_moved_as_the_documentation_says() {
         "yes"
     );
     let back = format!(
-        "quorate serve --data /var/lib/quorate --join db1:2381,db2:2381,db3:2381 --listen {leader}:2281 --peer-listen \
-         {leader}:2381 --http-listen {leader}:9181 --config /etc/quorate/quorate.toml"
+        "quorate serve --data /var/lib/quorate --join db1:2381,db2:2381,db3:2381 --listen \
+         {leader}:2281 --peer-listen {leader}:2381 --http-listen {leader}:9181 --config \
+         /etc/quorate/quorate.toml"
     );
     hosts.types(&leader, &back);
     assert_eq!(

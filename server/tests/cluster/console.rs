@@ -134,6 +134,42 @@ async fn dead_letter(client: &Client) -> Result<String> {
     Ok(queue.dead_letters().await?.remove(0).id)
 }
 
+async fn reads_need_their_grants(address: &str, operator: &Admin) -> Result<()> {
+    // A read with its permission: without any, with it elsewhere, with it here.
+    let reads = [
+        ("/v1/acl?path=/app/x", "read:/elsewhere", "read:/app"),
+        ("/v1/changes?path=/app/x", "read:/elsewhere", "read:/app"),
+        ("/v1/sessions", "members", "sessions"),
+        ("/v1/recipes/lock", "read:/elsewhere", "read:/quorate/recipes/lock"),
+        ("/v1/recipes/lock/nightly", "call:/quorate/recipes/queue", "call:/quorate/recipes/lock"),
+        (
+            "/v1/query/lock/holders?args=%7B%22key%22:%22nightly%22%7D",
+            "read:/",
+            "call:/quorate/recipes/lock",
+        ),
+        ("/v1/partitions", "read:/", "call:/quorate/recipes/assignment"),
+    ];
+
+    for (at, (path, wrong, right)) in reads.into_iter().enumerate() {
+        let wrong = token(operator, &format!("wrong-{at}"), &[wrong]).await?;
+        let right = token(operator, &format!("right-{at}"), &[right]).await?;
+        for (secret, expected) in [(None, 403), (Some(&wrong), 403), (Some(&right), 200)] {
+            let answer = get(address, path, secret.map(String::as_str)).await?;
+            ensure!(answer.status == expected, "{path} with {secret:?}: {answer:?}");
+            ensure!(
+                expected == 200 || answer.detail().contains("quorate access grant"),
+                "{path}: {answer:?}"
+            );
+        }
+        let unknown = get(address, path, Some("qt_unknown")).await?;
+        ensure!(
+            unknown.status == 403 && unknown.detail().contains("isn't known here"),
+            "{path}: {unknown:?}"
+        );
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_needs_its_grant() -> Result<()> {
     let cluster = LocalCluster::start_with(1, guarded).await?;
@@ -155,37 +191,7 @@ async fn every_route_needs_its_grant() -> Result<()> {
         let answer = get(&address, path, None).await?;
         ensure!(answer.status == 200, "{path} is open: {answer:?}");
     }
-    // A read with its permission: without any, with it elsewhere, with it here.
-    let reads = [
-        ("/v1/acl?path=/app/x", "read:/elsewhere", "read:/app"),
-        ("/v1/changes?path=/app/x", "read:/elsewhere", "read:/app"),
-        ("/v1/sessions", "members", "sessions"),
-        ("/v1/recipes/lock", "read:/elsewhere", "read:/quorate/recipes/lock"),
-        ("/v1/recipes/lock/nightly", "call:/quorate/recipes/queue", "call:/quorate/recipes/lock"),
-        (
-            "/v1/query/lock/holders?args=%7B%22key%22:%22nightly%22%7D",
-            "read:/",
-            "call:/quorate/recipes/lock",
-        ),
-        ("/v1/partitions", "read:/", "call:/quorate/recipes/assignment"),
-    ];
-    for (at, (path, wrong, right)) in reads.into_iter().enumerate() {
-        let wrong = token(&operator, &format!("wrong-{at}"), &[wrong]).await?;
-        let right = token(&operator, &format!("right-{at}"), &[right]).await?;
-        for (secret, expected) in [(None, 403), (Some(&wrong), 403), (Some(&right), 200)] {
-            let answer = get(&address, path, secret.map(String::as_str)).await?;
-            ensure!(answer.status == expected, "{path} with {secret:?}: {answer:?}");
-            ensure!(
-                expected == 200 || answer.detail().contains("quorate access grant"),
-                "{path}: {answer:?}"
-            );
-        }
-        let unknown = get(&address, path, Some("qt_unknown")).await?;
-        ensure!(
-            unknown.status == 403 && unknown.detail().contains("isn't known here"),
-            "{path}: {unknown:?}"
-        );
-    }
+    reads_need_their_grants(&address, &operator).await?;
 
     let writer = Client::connect(&socket).await?;
     let session = writer.session_id().context("a session")?.0.to_string();
@@ -200,7 +206,12 @@ async fn every_route_needs_its_grant() -> Result<()> {
             "/v1/lock/break",
             "call:/quorate/recipes/queue",
             "call:/quorate/recipes/lock",
-            json!({"instance": "lock", "key": "nightly", "reason": "a test", "token": guard.token().0.to_string()}),
+            json!({
+                "instance": "lock",
+                "key": "nightly",
+                "reason": "a test",
+                "token": guard.token().0.to_string(),
+            }),
         ),
         (
             "/v1/queue/dead/revive",
@@ -222,6 +233,7 @@ async fn every_route_needs_its_grant() -> Result<()> {
             );
         }
     }
+
     ensure!(highest.get("/app/x").await?.bytes() == b"new", "the value was set");
     ensure!(highest.lock("nightly").holders().await?.is_empty(), "the lock was released");
     ensure!(highest.queue("jobs").stats().await?.ready == 1, "the item is in the queue again");

@@ -25,7 +25,11 @@ use crate::support::{TIMEOUT, until};
 /// Returns a document with a switch, and a text that depends on the plan.
 fn document(on: bool, text: &str) -> String {
     json!({"flags": {
-        "checkout": {"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": if on { "on" } else { "off" }},
+        "checkout": {
+            "state": "ENABLED",
+            "variants": {"on": true, "off": false},
+            "defaultVariant": if on { "on" } else { "off" },
+        },
         "title": {
             "state": "ENABLED",
             "variants": {"all": text, "pro": format!("{text} for pros")},
@@ -69,7 +73,9 @@ async fn changes_arrive_by_name_and_a_snapshot_stays() {
     let (cluster, publisher) = cluster_with(&document(false, "hello")).await;
     let context =
         Context::from_json(r#"{"targetingKey": "ann", "plan": "pro"}"#).expect("an object");
-    let defaults = json!({"flags": {"new": {"state": "ENABLED", "variants": {"a": 7}, "defaultVariant": "a"}}});
+    let defaults = json!({
+        "flags": {"new": {"state": "ENABLED", "variants": {"a": 7}, "defaultVariant": "a"}},
+    });
     let client = device(&cluster.target());
     let flags =
         client.flags("app").context(context).defaults(defaults.to_string()).open().expect("a name");

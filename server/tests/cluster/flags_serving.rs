@@ -48,7 +48,8 @@ fn document(size: i32) -> String {
             "size": {"state": "ENABLED", "variants": {"only": size}, "defaultVariant": "only"},
             "team/beta": {
                 "state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off",
-                "targeting": {"if": [{"==": [{"var": "plan"}, "pro"]}, "on", null]}, "metadata": {"owner": "ann"},
+                "targeting": {"if": [{"==": [{"var": "plan"}, "pro"]}, "on", null]},
+                "metadata": {"owner": "ann"},
             },
             "later": {"state": "DISABLED", "variants": {"on": true}, "defaultVariant": "on"},
             "broken": {"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "missing"},
@@ -386,7 +387,13 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
     assert_eq!((missing.status, &missing.json()["errorCode"]), (404, &json!("FLAG_NOT_FOUND")));
 
     client.create("/flags/app", document(1)).await?;
-    let size = json!({"key": "size", "reason": "STATIC", "variant": "only", "value": 1, "metadata": {"team": "web"}});
+    let size = json!({
+        "key": "size",
+        "reason": "STATIC",
+        "variant": "only",
+        "value": 1,
+        "metadata": {"team": "web"},
+    });
     let found = evaluate("size", "{}").await?;
     assert_eq!((found.status, found.json()), (200, size.clone()));
     assert_eq!(found.header("content-type"), Some("application/json"));
@@ -400,7 +407,12 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
         let beta =
             evaluate(key, r#"{"context": {"targetingKey": "ann", "plan": "pro"}}"#).await?.json();
         let metadata = json!({"team": "web", "owner": "ann"});
-        let expected = json!({"key": "team/beta", "reason": "TARGETING_MATCH", "variant": "on", "value": true});
+        let expected = json!({
+            "key": "team/beta",
+            "reason": "TARGETING_MATCH",
+            "variant": "on",
+            "value": true,
+        });
         assert_eq!(
             (&beta["metadata"], &beta["value"], &beta["reason"]),
             (&metadata, &expected["value"], &expected["reason"])

@@ -89,7 +89,8 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
             let stored = counter.share(tally.client);
             ensure!(
                 acknowledged == stored,
-                "client {} made {acknowledged} increments of counter {at}, the cluster holds {stored}",
+                "client {} made {acknowledged} increments of counter {at}, the cluster holds \
+                 {stored}",
                 tally.client
             );
         }
@@ -109,12 +110,14 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
             Some(acknowledged) => {
                 ensure!(
                     acknowledged == path,
-                    "create {number} of client {client} was acknowledged as {acknowledged}, but is {path}"
+                    "create {number} of client {client} was acknowledged as {acknowledged}, but is \
+                     {path}"
                 )
             }
             None => ensure!(
                 tally.maybe.contains(number),
-                "{path} is create {number} of client {client}, which got the reply that it did not happen"
+                "{path} is create {number} of client {client}, which got the reply that it did not \
+                 happen"
             ),
         }
     }

@@ -172,7 +172,8 @@ async fn increment(
             }
             ensure!(
                 mine == expected,
-                "{path} shows {mine} increments of mine, {expected} took place: lost, doubled or stale"
+                "{path} shows {mine} increments of mine, {expected} took place: lost, doubled or \
+                 stale"
             );
 
             *counter.shares.entry(tally.client).or_default() += 1;
@@ -211,6 +212,7 @@ async fn create(mut tally: Tally, client: &Client, progress: &Progress) -> Resul
     while progress.begin().await {
         number += 1;
         let data = format!("{} {number}", tally.client);
+
         loop {
             match client.create(format!("{CREATED}/n-"), data.clone()).sequential().await {
                 Ok(created) => {

@@ -50,7 +50,11 @@ struct Args {
     gap: Option<Gap>,
     /// Benchmark: create so many znodes; prints speed, memory, the evenness of later writes, and
     /// the restart time of a killed node, --rounds times.
-    #[arg(long, value_name = "COUNT", conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap"])]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap"]
+    )]
     large: Option<u64>,
     /// Benchmark: writes while a follower is down, compared with a cluster from which it was
     /// removed.
@@ -58,7 +62,11 @@ struct Args {
     absent: bool,
     /// Benchmark: an assignment with so many members that join within a second; then a tenth of
     /// them is killed.
-    #[arg(long, value_name = "COUNT", conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap", "large", "absent"])]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap", "large", "absent"]
+    )]
     members: Option<u32>,
     /// With --members: number of partitions, with three replicas each.
     #[arg(long, default_value_t = 10_000, requires = "members")]
@@ -99,7 +107,8 @@ fn print_durations(what: &str, of: Vec<Duration>) {
 
 fn print_load(what: &str, Load { rate, millis: [p50, p99, p999, most], failed }: Load) {
     println!(
-        "{what}: {rate:.0} ops/s, p50 {p50:.1} ms, p99 {p99:.1} ms, p999 {p999:.1} ms, at most {most:.1} ms, {failed} failed"
+        "{what}: {rate:.0} ops/s, p50 {p50:.1} ms, p99 {p99:.1} ms, p999 {p999:.1} ms, at most \
+         {most:.1} ms, {failed} failed"
     );
 }
 
@@ -130,10 +139,12 @@ fn measure(
         let failed = gaps::median(failed);
         let removed = gaps::median(removed);
         println!(
-            "writes with a failed follower: median {failed:.0}/s; with that follower removed: {removed:.0}/s"
+            "writes with a failed follower: median {failed:.0}/s; with that follower removed: \
+             {removed:.0}/s"
         );
         println!(
-            "median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings since"
+            "median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings \
+             since"
         );
     }
 
@@ -207,7 +218,8 @@ fn disk(run: impl AsyncFnOnce(&Path) -> Result<Seen>) -> Result<ExitCode> {
 fn show(report: &Report) {
     let Report { rounds, kills, acked, unknown, resolved } = report;
     println!(
-        "{rounds} rounds, {kills} kills, {acked} acked, {unknown} unknown, {resolved} resolved as happened"
+        "{rounds} rounds, {kills} kills, {acked} acked, {unknown} unknown, {resolved} resolved as \
+         happened"
     );
     println!("nothing acknowledged was lost, nothing was applied twice");
 }

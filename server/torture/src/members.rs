@@ -161,7 +161,8 @@ fn describe(state: &TableState) -> String {
     let most = led.values().max();
     let first = moving.first();
     format!(
-        "{members} members, each leads {least:?} to {most:?}; {} partitions move, such as {first:?}",
+        "{members} members, each leads {least:?} to {most:?}; {} partitions move, such as \
+         {first:?}",
         moving.len()
     )
 }

@@ -87,7 +87,8 @@ pub fn usable() -> Result<()> {
     match tried.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() && output.stderr.is_empty() => Ok(()),
         Ok(output) => bail!(
-            "strace may not trace here: {}; allow ptrace (kernel.yama.ptrace_scope, the container's capability SYS_PTRACE)",
+            "strace may not trace here: {}; allow ptrace (kernel.yama.ptrace_scope, the \
+             container's capability SYS_PTRACE)",
             String::from_utf8_lossy(&output.stderr).trim()
         ),
         Err(error) => bail!("strace does not run: {error}; `cargo xtask tools` installs it"),
@@ -129,7 +130,8 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
         let took = sent.elapsed();
         ensure!(
             took >= delay,
-            "write {number} was acknowledged after {took:?}, and no majority can have synced it before {delay:?}"
+            "write {number} was acknowledged after {took:?}, and no majority can have synced it \
+             before {delay:?}"
         );
         quickest = quickest.min(took);
     }

@@ -45,8 +45,14 @@ impl Genuine {
         std::fs::write(
             &config,
             format!(
-                "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n\
-                 4lw.commands.whitelist=*\nextendedTypesEnabled=true\n{extra}",
+                "dataDir={}\n\
+                 clientPort={port}\n\
+                 clientPortAddress=127.0.0.1\n\
+                 maxClientCnxns=0\n\
+                 admin.enableServer=false\n\
+                 4lw.commands.whitelist=*\n\
+                 extendedTypesEnabled=true\n\
+                 {extra}",
                 data.display()
             ),
         )?;

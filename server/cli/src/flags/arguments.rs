@@ -127,14 +127,20 @@ pub struct Entry {
     #[arg(long, short, value_parser = message, default_value = "", hide_default_value = true)]
     pub(super) message: String,
     /// How many versions to keep; older ones are removed.
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 100,
+        value_parser = clap::value_parser!(u32).range(1..=1_000)
+    )]
     pub(super) keep: u32,
 }
 
 /// Arguments of `flags eval`.
 #[derive(Clone, Debug, Args)]
 #[command(
-    override_usage = "quorate flags eval [OPTIONS] SET FLAG\n       quorate flags eval [OPTIONS] --file FILE FLAG"
+    override_usage = "quorate flags eval [OPTIONS] SET FLAG\n       quorate flags eval [OPTIONS] \
+                      --file FILE FLAG"
 )]
 pub struct Eval {
     /// The flag set and the flag; with --file only the flag.

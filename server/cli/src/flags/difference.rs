@@ -134,7 +134,13 @@ mod tests {
 
     #[test]
     fn differences_are_shown_by_flag() {
-        let flag = |default: &str| json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": default});
+        let flag = |default: &str| {
+            json!({
+                "state": "ENABLED",
+                "variants": {"on": true, "off": false},
+                "defaultVariant": default,
+            })
+        };
         let old =
             json!({"flags": {"same": flag("on"), "checkout": flag("off"), "gone": flag("on")}})
                 .to_string();
@@ -156,7 +162,11 @@ mod tests {
     #[test]
     fn a_shared_rule_changes_the_flags_that_refer_to_it() {
         let document = |plan: &str| {
-            let flag = json!({"state": "ENABLED", "variants": {"a": 1, "b": 2}, "targeting": {"if": [{"$ref": "staff"}, "a", "b"]}});
+            let flag = json!({
+                "state": "ENABLED",
+                "variants": {"a": 1, "b": 2},
+                "targeting": {"if": [{"$ref": "staff"}, "a", "b"]},
+            });
             json!({"flags": {"x": flag}, "$evaluators": {"staff": {"==": [{"var": "plan"}, plan]}}})
                 .to_string()
         };

@@ -28,7 +28,8 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
         None => Context::default(),
         Some(json) => Context::from_json(json).map_err(|why| {
             Failure::usage(format!(
-                "{why}; --context is what the rules know of the user, such as '{{\"targetingKey\":\"ann\"}}'"
+                "{why}; --context is what the rules know of the user, such as \
+                 '{{\"targetingKey\":\"ann\"}}'"
             ))
         })?,
     };

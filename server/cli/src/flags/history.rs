@@ -292,6 +292,7 @@ impl Set {
             ["", "/documents", "/versions"]
                 .map(|part| step::create_if_absent(self.history(part), ""))
         };
+
         match self.client.multi(folders().into()).await {
             // Only the first set of a cluster gets here, so other publishers need no grant for the
             // parents.
@@ -300,8 +301,8 @@ impl Set {
                     Code::NoAuth => Failure::new(
                         Exit::Denied,
                         format!(
-                            "the first flag set of a cluster needs {HISTORY}, which doesn't exist yet; ask an administrator for \
-                             `quorate create {HISTORY} --parents`"
+                            "the first flag set of a cluster needs {HISTORY}, which doesn't exist \
+                             yet; ask an administrator for `quorate create {HISTORY} --parents`"
                         ),
                     ),
                     _ => error.into(),

@@ -75,7 +75,8 @@ pub(super) async fn explained<T>(
     let Grant { permission, path } = &missing[0];
     let text = match proven_identities(&set.client).await.unwrap_or_default().last() {
         Some(identity) => format!(
-            "{identity} needs {grants}. An administrator can add them, for example with `quorate access grant {identity} {permission} {path}`"
+            "{identity} needs {grants}. An administrator can add them, for example with `quorate \
+             access grant {identity} {permission} {path}`"
         ),
         None => format!("this needs {grants}. Connect with a token or a certificate that has them"),
     };

@@ -106,7 +106,12 @@ async fn publish_with(
         }
         match set.publish(&state, &document, record.clone(), entry.keep as usize).await? {
             Commit::Done(version) if output.is_json() => {
-                let result = json!({"set": name, "version": version, "published": true, "changed_flags": changed});
+                let result = json!({
+                    "set": name,
+                    "version": version,
+                    "published": true,
+                    "changed_flags": changed,
+                });
                 return output.show(&result);
             }
             Commit::Done(version) => {
@@ -117,7 +122,8 @@ async fn publish_with(
     }
 
     let text = format!(
-        "{name} was not changed: its schema or its history changed {ATTEMPTS} times meanwhile; try again"
+        "{name} was not changed: its schema or its history changed {ATTEMPTS} times meanwhile; try \
+         again"
     );
     Err(Failure::new(Exit::Conflict, text))
 }
@@ -142,8 +148,8 @@ fn newer_version_error(name: &str, version: Option<u32>, now: &State) -> Failure
         _ => format!("log {name}"),
     };
     let text = format!(
-        "another client changed {name} before you: {what}. Nothing was written. See the change with `quorate flags {look}`, add it \
-         to your file if needed, and publish again"
+        "another client changed {name} before you: {what}. Nothing was written. See the change \
+         with `quorate flags {look}`, add it to your file if needed, and publish again"
     );
     Failure::new(Exit::Conflict, text)
 }
@@ -152,7 +158,8 @@ fn check_schema(name: &str, state: &State, document: &[u8]) -> Outcome {
     let Some(stored) = &state.schema else { return Ok(()) };
     let schema = schema::read(stored.bytes()).map_err(|why| {
         Failure::failed(format!(
-            "the schema of {name} can't be used: {why}; replace it with `quorate flags schema {name} FILE`"
+            "the schema of {name} can't be used: {why}; replace it with `quorate flags schema \
+             {name} FILE`"
         ))
     })?;
 

@@ -16,8 +16,11 @@ struct NoOthers;
 
 impl Retrieve for NoOthers {
     fn retrieve(&self, uri: &Uri<String>) -> Result<Value, Box<dyn Error + Send + Sync>> {
-        Err(format!("it refers to {uri}, and schemas aren't loaded from elsewhere; copy that schema into \"$defs\"")
-            .into())
+        Err(format!(
+            "it refers to {uri}, and schemas aren't loaded from elsewhere; copy that schema into \
+             \"$defs\""
+        )
+        .into())
     }
 }
 
@@ -53,8 +56,22 @@ mod tests {
 
     #[test]
     fn problems_name_the_place_and_what_was_expected() {
-        let schema = json!({"properties": {"flags": {"additionalProperties": {"required": ["metadata"]},
-            "properties": {"limit": {"properties": {"variants": {"additionalProperties": {"type": "integer", "maximum": 10}}}}}}}});
+        let schema = json!({
+            "properties": {
+                "flags": {
+                    "additionalProperties": {"required": ["metadata"]},
+                    "properties": {
+                        "limit": {
+                            "properties": {
+                                "variants": {
+                                    "additionalProperties": {"type": "integer", "maximum": 10},
+                                },
+                            },
+                        },
+                    },
+                },
+            },
+        });
         let schema = read(schema.to_string().as_bytes()).expect("a schema");
         let found = problems(
             &schema,

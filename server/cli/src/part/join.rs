@@ -253,7 +253,9 @@ impl Joined {
                     signal = self.signals.next() => match is_stopping(signal) {
                         true if self.drain && !std::mem::replace(&mut stop_requested, true) => {
                             let next = "a second signal stops the worker at once";
-                            output.remark(&format!("quorate: {id} gives its partitions to others; {next}"));
+                            output.remark(&format!(
+                                "quorate: {id} gives its partitions to others; {next}"
+                            ));
                             draining = Some(Box::pin(drained(&assignment, &id)));
                         }
                         _ => process.send(signal),
@@ -262,7 +264,9 @@ impl Joined {
                         draining = None;
                         match done {
                             Ok(()) => self.stays = false,
-                            Err(why) => output.remark(&format!("quorate: {id} is not drained: {why}")),
+                            Err(why) => {
+                                output.remark(&format!("quorate: {id} is not drained: {why}"));
+                            }
                         }
                         process.send(rustix::process::Signal::TERM);
                     }

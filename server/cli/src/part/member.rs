@@ -110,6 +110,7 @@ impl MemberSettings {
         if let Some(rack) = rack {
             joining = joining.rack(&rack);
         }
+
         if let Some(capacity) = capacity {
             joining = joining.capacity(capacity);
         }
@@ -119,6 +120,7 @@ impl MemberSettings {
         if !limits.is_empty() {
             joining = joining.limits(&limits);
         }
+
         if !tags.is_empty() {
             joining = joining.tags(tags);
         }

@@ -99,7 +99,8 @@ pub(super) async fn drain(globals: &Globals, args: Drain) -> Outcome {
     if !wait {
         if !undo {
             globals.output().remark(&format!(
-                "{member} gives its partitions to others; `quorate part members {group}` shows how many are left"
+                "{member} gives its partitions to others; `quorate part members {group}` shows how \
+                 many are left"
             ));
         }
         return Ok(());

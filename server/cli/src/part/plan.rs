@@ -238,7 +238,10 @@ fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>
     }
 
     if plan.more {
-        output.remark("More moves follow when these are done: the number of replicas that move at once is limited.");
+        output.remark(
+            "More moves follow when these are done: the number of replicas that move at once is \
+             limited.",
+        );
     }
     if state.snapshot.group.maintenance != Maintenance::Off {
         output

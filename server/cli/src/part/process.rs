@@ -1,4 +1,5 @@
-//! [`Process`]: the worker's process, with pipes to and from it. It runs for as long as the membership is certain.
+//! [`Process`]: the worker's process, with pipes to and from it. It runs for as long as the
+//! membership is certain.
 //!
 //! Its keeper is the same as for all commands that run while something is held
 //! (`../recipes/keeper.rs`). It kills the worker's process group at the latest deadline that it has

@@ -1,4 +1,5 @@
-//! [`Scenario`]: the members, resources and events that `part simulate` reads, and the group that they describe.
+//! [`Scenario`]: the members, resources and events that `part simulate` reads, and the group that
+//! they describe.
 //!
 //! Errors name the line and the field. Not here: the simulation (`core/planner`), and its output
 //! (`simulate.rs`).
@@ -384,7 +385,8 @@ impl SimulatedGroup {
 mod tests {
     use super::*;
 
-    const GOOD: &str = "[[resources]]\nname = \"orders\"\npartitions = 6\n\n[[members]]\nid = \"a\"\ncount = 2\nzone = \"z\"\n";
+    const GOOD: &str = "[[resources]]\nname = \"orders\"\npartitions = 6\n\n[[members]]\nid = \
+                        \"a\"\ncount = 2\nzone = \"z\"\n";
 
     #[test]
     fn what_is_wrong_is_named_with_its_line() {

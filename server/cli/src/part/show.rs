@@ -124,7 +124,12 @@ async fn groups(output: Output, client: &Client, instance: &Instance) -> Outcome
     for name in instance.group(client, "").groups().await? {
         let info = instance.group(client, &name).info().await?;
         let GroupSettings { resources, maintenance, frozen, .. } = info;
-        rows.push(json!({"group": name, "resources": resources, "maintenance": maintenance, "frozen": frozen}));
+        rows.push(json!({
+            "group": name,
+            "resources": resources,
+            "maintenance": maintenance,
+            "frozen": frozen,
+        }));
     }
     show_rows(output, rows)
 }
@@ -156,7 +161,11 @@ pub(super) async fn route(globals: &Globals, args: Route) -> Outcome {
 
     let meta = owner.member.meta.as_ref().map(|meta| meta.to_value());
     let row = json!({
-        "resource": resource, "partition": partition, "owner": owner.member.id, "epoch": id(owner.epoch.0), "meta": meta,
+        "resource": resource,
+        "partition": partition,
+        "owner": owner.member.id,
+        "epoch": id(owner.epoch.0),
+        "meta": meta,
     });
     globals.output().show(&row)
 }
@@ -248,6 +257,7 @@ async fn resource_rows(
         let Counts { partitions, owned, moving } = Counts::of(stored);
         let states: Vec<String> =
             info.states.iter().map(|(name, count)| format!("{name}={count}")).collect();
+
         rows.push(json!({
             "resource": name,
             "partitions": info.partitions,

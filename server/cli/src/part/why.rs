@@ -115,7 +115,12 @@ pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome
     let count =
         |affected: &[Affected]| affected.iter().map(|affected| affected.partitions).sum::<u32>();
     let rows = |affected: &[Affected]| -> Vec<Value> {
-        let row = |part: &Affected| json!({"resource": state.name_of(part.resource), "partitions": part.partitions});
+        let row = |part: &Affected| {
+            json!({
+                "resource": state.name_of(part.resource),
+                "partitions": part.partitions,
+            })
+        };
         affected.iter().map(row).collect()
     };
     let problems: Vec<Value> = result
@@ -129,12 +134,15 @@ pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome
     if output.is_json() {
         output.show(&json!({
             "member": member, "stoppable": result.is_safe(),
-            "unavailable": rows(&result.unavailable), "reduced": rows(&result.reduced), "problems": problems,
+            "unavailable": rows(&result.unavailable),
+            "reduced": rows(&result.reduced),
+            "problems": problems,
         }))?;
     } else {
         output.show(&json!({
             "member": member, "stoppable": result.is_safe(),
-            "partitions without a running member": unavailable, "partitions with fewer replicas": reduced,
+            "partitions without a running member": unavailable,
+            "partitions with fewer replicas": reduced,
         }))?;
         if !problems.is_empty() {
             output.line("\nRules that cannot be kept without it:")?;

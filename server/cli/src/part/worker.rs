@@ -193,7 +193,8 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
             tokio::select! {
                 order = membership.next(), if !is_sending && self.orders.is_some() => {
                     let Ok(Some(order)) = order else { return };
-                    let mut line = serde_json::to_vec(&order).expect("orders are always serializable");
+                    let mut line =
+                        serde_json::to_vec(&order).expect("orders are always serializable");
                     line.push(b'\n');
                     self.sending = Some((order, line));
                 }

@@ -148,6 +148,7 @@ pub enum LatchCommands {
 /// latch isn't at 0; NotFound; Failed if the time is over.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
+
     match command {
         Commands::Wait { key, parties, session } => {
             wait(globals, &key, &session, async |barrier| barrier.wait(parties).await).await
@@ -208,7 +209,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     "parties": double.parties,
                 })
             });
-            output.show(&json!({"rendez_vous": rendezvous, "double": double, "gate": state.gate, "latch": state.latch}))
+            output.show(&json!({
+                "rendez_vous": rendezvous,
+                "double": double,
+                "gate": state.gate,
+                "latch": state.latch,
+            }))
         }
     }
 }

@@ -36,10 +36,20 @@ pub enum Commands {
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         delta: i64,
         /// Lower bound of the sum.
-        #[arg(long, default_value_t = i64::MIN, hide_default_value = true, allow_negative_numbers = true)]
+        #[arg(
+            long,
+            default_value_t = i64::MIN,
+            hide_default_value = true,
+            allow_negative_numbers = true
+        )]
         min: i64,
         /// Upper bound of the sum.
-        #[arg(long, default_value_t = i64::MAX, hide_default_value = true, allow_negative_numbers = true)]
+        #[arg(
+            long,
+            default_value_t = i64::MAX,
+            hide_default_value = true,
+            allow_negative_numbers = true
+        )]
         max: i64,
         /// Instance of the recipe.
         #[command(flatten)]
@@ -114,7 +124,11 @@ pub enum Commands {
         /// Name of the id source.
         key: String,
         /// Number of ids, 1 to 1,000,000.
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+        #[arg(
+            long,
+            default_value_t = 1,
+            value_parser = clap::value_parser!(u64).range(1..=1_000_000)
+        )]
         count: u64,
         /// Instance of the recipe.
         #[command(flatten)]
@@ -188,6 +202,7 @@ pub enum ValueCommands {
 /// bounds, or too few tokens.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
+
     match command {
         Commands::Add { key, delta, min, max, instance } => {
             let sum = write(globals, async |client| {

@@ -172,7 +172,7 @@ async fn release_and_close(globals: &Globals, client: &Client, what: &str, guard
     {
         globals.output().remark(&format!(
             "quorate: {what} was not released: {error}; it is released when the session \
-                                          ends"
+             ends"
         ));
     }
     client.close().await;

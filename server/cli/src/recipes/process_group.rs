@@ -1,4 +1,5 @@
-//! [`ProcessGroup`]: sends signals to a group of processes, and finds out whether any of them is still running.
+//! [`ProcessGroup`]: sends signals to a group of processes, and finds out whether any of them is
+//! still running.
 //!
 //! The kernel can say whether a group has members, but it counts zombies, too. These are processes
 //! that have exited, but whose parent hasn't waited for them. They can stay in containers whose

@@ -45,7 +45,8 @@ pub(super) fn payload(globals: &Globals, argument: &OsStr, limit: usize) -> Outc
             std::str::from_utf8(&bytes).ok().and_then(|text| Payload::json(text).ok())
         && json.stored_len() <= limit
     {
-        let text = "quorate: the value is too large in its original form; it is stored as JSON without whitespace, with sorted fields";
+        let text = "quorate: the value is too large in its original form; it is stored as JSON \
+                    without whitespace, with sorted fields";
         globals.output().remark(text);
         return Ok(json);
     }

@@ -105,10 +105,20 @@ pub struct SimArgs {
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
     /// With --seed: number of clients.
-    #[arg(long, value_name = "N", requires = "seed", value_parser = clap::value_parser!(u32).range(1..=64))]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "seed",
+        value_parser = clap::value_parser!(u32).range(1..=64)
+    )]
     clients: Option<u32>,
     /// With --seed: number of calls to begin.
-    #[arg(long, value_name = "N", requires = "seed", value_parser = clap::value_parser!(u32).range(..=10_000))]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "seed",
+        value_parser = clap::value_parser!(u32).range(..=10_000)
+    )]
     steps: Option<u32>,
     /// With --seed: leave out these failures: leaders, connections, clients, pauses, cancels,
     /// nodes, lags, snapshots.
@@ -218,8 +228,8 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
     let component = component_of(folder)?;
     if libraries(folder, &["--target", TARGET]).is_none() {
         return Err(Failure::failed(format!(
-            "the compiler cannot build for {TARGET}: get the target with `rustup target add {TARGET}`, or, with Debian's rustc, \
-             `apt install libstd-rust-dev-wasm32 lld`"
+            "the compiler cannot build for {TARGET}: get the target with `rustup target add \
+             {TARGET}`, or, with Debian's rustc, `apt install libstd-rust-dev-wasm32 lld`"
         )));
     }
 
@@ -248,7 +258,10 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
         return Err(Failure::failed("the recipe does not compile"));
     }
     let module = module.ok_or_else(|| {
-        Failure::failed("cargo made no .wasm: the library wants `crate-type = [\"cdylib\", \"rlib\"]` in Cargo.toml")
+        Failure::failed(
+            "cargo made no .wasm: the library wants `crate-type = [\"cdylib\", \"rlib\"]` in \
+             Cargo.toml",
+        )
     })?;
 
     let bytes = quorate_recipe_build::component(&fs::read(&module)?)
@@ -313,6 +326,9 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
         })
         .collect();
 
+    let session_hook = descriptor
+        .session_closed
+        .map_or("none".into(), |which| format!("{which:?}").to_lowercase());
     let mut description = json!({
         "name": descriptor.name,
         "version": descriptor.version,
@@ -321,7 +337,7 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
         "in_the_log": admitted.plugin.to_string(),
         "state_version": descriptor.state_version,
         "migrates_from": descriptor.min_state_version,
-        "hears_of_ended_sessions": descriptor.session_closed.map_or("none".into(), |which| format!("{which:?}").to_lowercase()),
+        "hears_of_ended_sessions": session_hook,
     });
 
     let output = globals.output();
@@ -348,7 +364,8 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
     let mut warnings: Vec<String> = Vec::new();
     if bytes.len() > LARGE_BYTES {
         warnings.push(format!(
-            "it is large: {} bytes, and every node keeps and compiles it; `opt-level = \"s\"` and `lto` help",
+            "it is large: {} bytes, and every node keeps and compiles it; `opt-level = \"s\"` and \
+             `lto` help",
             bytes.len()
         ));
     }
@@ -356,7 +373,8 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
         .map_err(|why| Failure::failed(format!("{why:#}")))?;
     if floats > 0 {
         warnings.push(format!(
-            "{floats} functions compute with floats: the same everywhere, but integers say what they round"
+            "{floats} functions compute with floats: the same everywhere, but integers say what \
+             they round"
         ));
     }
 
@@ -389,7 +407,11 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
 
     let output = globals.output();
     if output.is_json() {
-        return output.show(&json!({"component": file.display().to_string(), "admitted": true, "warnings": warnings}));
+        return output.show(&json!({
+            "component": file.display().to_string(),
+            "admitted": true,
+            "warnings": warnings,
+        }));
     }
     output.line(&format!("{}: a node accepts it", file.display()))?;
     warnings.iter().try_for_each(|warning| output.line(&format!("warning: {warning}")))
@@ -410,9 +432,10 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
 
     let component = build(globals, folder)?;
     if !folder.join("sim.toml").is_file() {
-        globals
-            .output()
-            .remark("no sim.toml in the recipe's folder, so nothing is simulated; see docs/recipes/simulator.md");
+        globals.output().remark(
+            "no sim.toml in the recipe's folder, so nothing is simulated; see \
+             docs/recipes/simulator.md",
+        );
         return Ok(());
     }
 
@@ -430,8 +453,8 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
         },
     )?;
     globals.output().remark(&format!(
-        "{package}: its tests pass, a node accepts it, and {SEEDS_DEFAULT} simulated seeds hold; next: `quorate \
-         recipe sim --seeds 10000`, then `quorate recipe install {}`",
+        "{package}: its tests pass, a node accepts it, and {SEEDS_DEFAULT} simulated seeds hold; \
+         next: `quorate recipe sim --seeds 10000`, then `quorate recipe install {}`",
         component.display()
     ));
     Ok(())

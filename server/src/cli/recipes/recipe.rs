@@ -238,10 +238,11 @@ async fn list(admin: &Admin, output: Output, components: bool) -> Outcome {
         .collect();
     if let [first, ..] = others[..] {
         output.remark(&format!(
-                    "this version has other components for {}; they are not replaced automatically: `quorate recipe \
-                     install --standard {first}`, then `quorate recipe activate {first}`",
-                    others.join(", ")
-                ));
+            "this version has other components for {}; they are not replaced \
+             automatically: `quorate recipe install --standard {first}`, then `quorate \
+             recipe activate {first}`",
+            others.join(", ")
+        ));
     }
     Ok(())
 }
@@ -383,6 +384,7 @@ fn by_name(plugins: &[Plugin], name: &str, current: Option<&str>) -> Outcome<Plu
     let named: Vec<&Plugin> = plugins.iter().filter(|plugin| plugin.name == name).collect();
     let fresh: Vec<&Plugin> =
         named.iter().copied().filter(|plugin| Some(plugin.id.as_str()) != current).collect();
+
     match (&fresh[..], &named[..]) {
         // If the instance already has the only component, activating it again changes nothing and
         // shows the instance.
@@ -390,7 +392,8 @@ fn by_name(plugins: &[Plugin], name: &str, current: Option<&str>) -> Outcome<Plu
         ([], _) => Err(Failure::new(
             Exit::NotFound,
             format!(
-                "no component of the name {name} is installed; install it, or name one with --component"
+                "no component of the name {name} is installed; install it, or name one with \
+                 --component"
             ),
         )),
         (several, _) => {
@@ -440,6 +443,11 @@ fn line(instance: &Instance, plugin: Option<&Plugin>, hash: &dyn Fn(&str) -> Str
 
 fn instance_json(instance: &Instance) -> Value {
     let some = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    let migration = instance.migration.as_ref().map(|migration| {
+        let state = if migration.failure == 0 { "under way" } else { migration.detail.as_str() };
+        format!("to {}, {} steps: {state}", shortened(&migration.to), migration.steps)
+    });
+
     json!({
         "instance": instance.name,
         "root": instance.root,
@@ -453,10 +461,7 @@ fn instance_json(instance: &Instance) -> Value {
         "faults": instance.faults,
         "last_fault": some(&instance.last_fault),
         "shipped": some(&instance.shipped),
-        "migration": instance.migration.as_ref().map(|migration| {
-            let state = if migration.failure == 0 { "under way" } else { migration.detail.as_str() };
-            format!("to {}, {} steps: {state}", shortened(&migration.to), migration.steps)
-        }),
+        "migration": migration,
     })
 }
 
@@ -469,7 +474,11 @@ fn methods(plugin: &Plugin) -> Vec<Value> {
     let methods = plugin.methods.iter();
     methods
         .map(|method| {
-            json!({"method": method.name, "kind": kind(method.read_only, method.may_park), "about": method.doc})
+            json!({
+                "method": method.name,
+                "kind": kind(method.read_only, method.may_park),
+                "about": method.doc,
+            })
         })
         .collect()
 }

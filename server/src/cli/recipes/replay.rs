@@ -183,7 +183,11 @@ fn to_json(output: &VisibleOutput) -> Value {
             json!({"told": "answer", "session": id(session.0), "seq": seq, "reply": text})
         }
         VisibleOutput::Notice { session, payload } => {
-            json!({"told": "notice", "session": id(session.0), "payload": payload.as_deref().map(value)})
+            json!({
+                "told": "notice",
+                "session": id(session.0),
+                "payload": payload.as_deref().map(value),
+            })
         }
         VisibleOutput::Event { path, payload } => {
             json!({"told": "event", "path": path, "payload": value(payload)})

@@ -66,10 +66,13 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             })?;
             out.write_all(pem.as_bytes()).and_then(|()| out.sync_all())?;
 
-            output.show(&json!({"private_key": file.display().to_string(), "public_key": public.to_string()}))?;
+            output.show(&json!({
+                "private_key": file.display().to_string(),
+                "public_key": public.to_string(),
+            }))?;
             output.remark(&format!(
-                "Keep {} secret. A node that has the public key in recipes.trusted_keys accepts only components that \
-                 are signed with one of these keys.",
+                "Keep {} secret. A node that has the public key in recipes.trusted_keys accepts \
+                 only components that are signed with one of these keys.",
                 file.display()
             ));
             Ok(())

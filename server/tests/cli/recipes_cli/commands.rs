@@ -23,8 +23,8 @@ fn leaves_worker(setup: &Setup, name: &str) -> String {
     let file = setup.file(name).display().to_string();
     let go = setup.file(&format!("{name}.go")).display().to_string();
     format!(
-        "sh -c 'trap \"\" TERM; echo $$ > {file}.new; mv {file}.new {file}; while [ ! -e {go} ]; do sleep 0.05; done' & \
-         while [ ! -e {file} ]; do sleep 0.05; done"
+        "sh -c 'trap \"\" TERM; echo $$ > {file}.new; mv {file}.new {file}; while [ ! -e {go} ]; \
+         do sleep 0.05; done' & while [ ! -e {file} ]; do sleep 0.05; done"
     )
 }
 
@@ -175,7 +175,8 @@ fn signals_are_passed_to_the_command_or_stay_ignored() {
     // Signals for which the command has a handler reach it, and stop nothing.
     let output_file = file("said");
     let traps = format!(
-        "trap 'echo again > {output_file}' USR1; trap 'exit 4' ALRM; echo > {}; while :; do sleep 0.05; done",
+        "trap 'echo again > {output_file}' USR1; trap 'exit 4' ALRM; echo > {}; while :; do sleep \
+         0.05; done",
         file("ready")
     );
     let running = Running::start(&setup.cluster, &["lock", "run", "a", "--", "sh", "-c", &traps]);

@@ -229,7 +229,8 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
     }
 
     // A pager that reads keys while the command runs.
-    let pager = "sh -c 'read line; printf \"$line\"\"? \"; read x < /dev/tty; echo \"pager: $x\"; kill $(cat $PID_FILE)'";
+    let pager = "sh -c 'read line; printf \"$line\"\"? \"; read x < /dev/tty; echo \"pager: $x\"; \
+                 kill $(cat $PID_FILE)'";
     let pid = setup.file("pid").display().to_string();
     shell.command(&format!("export PID_FILE={pid}"));
     shell.command(&format!(

@@ -113,8 +113,13 @@ fn document(version: usize) -> String {
     while flags.len() * 200 < DOCUMENT_BYTES {
         let targeting = json!({"if": [{"==": [{"var": "plan"}, "pro"]}, "on", null]});
         let variants = json!({"on": true, "off": false});
-        let flag = json!({"state": "ENABLED", "variants": variants, "defaultVariant": "off", "targeting": targeting,
-            "metadata": {"version": version, "note": "a flag of a benchmark, as long"}});
+        let flag = json!({
+            "state": "ENABLED",
+            "variants": variants,
+            "defaultVariant": "off",
+            "targeting": targeting,
+            "metadata": {"version": version, "note": "a flag of a benchmark, as long"},
+        });
         flags.insert(format!("flag-{:03}", flags.len()), flag);
     }
     json!({"flags": flags}).to_string()

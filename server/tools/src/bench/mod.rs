@@ -93,7 +93,12 @@ pub struct Args {
     #[arg(long, value_name = "HOST:PORT,...")]
     target: Option<String>,
     /// Number of connections.
-    #[arg(long, short, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    #[arg(
+        long,
+        short,
+        default_value_t = 64,
+        value_parser = clap::value_parser!(u32).range(1..=20_000)
+    )]
     clients: u32,
     /// Open requests of each connection; a session has at most 128 writes in flight.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
@@ -102,7 +107,12 @@ pub struct Args {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     keys: u32,
     /// Size of each value, in bytes.
-    #[arg(long, short, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=1_048_576))]
+    #[arg(
+        long,
+        short,
+        default_value_t = 100,
+        value_parser = clap::value_parser!(u32).range(0..=1_048_576)
+    )]
     size: u32,
     /// Duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10)]
@@ -126,7 +136,11 @@ pub struct Args {
     watches: u32,
     /// Change the access mode of the cluster twice per second, with this many grants, and compare
     /// the writes per second of both modes. Needs the permission access.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=9_000), conflicts_with_all = ["protocol", "count"])]
+    #[arg(
+        long,
+        value_parser = clap::value_parser!(u32).range(1..=9_000),
+        conflicts_with_all = ["protocol", "count"]
+    )]
     grants: Option<u32>,
     /// Connect this many devices that follow a flag set, and compare the load without and with
     /// them. Needs the permission to write below /flags.
@@ -137,7 +151,11 @@ pub struct Args {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
     threads: u32,
     /// Number of parents; created znodes are spread over them.
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(
+        long,
+        default_value_t = 1_000,
+        value_parser = clap::value_parser!(u32).range(1..=1_000_000)
+    )]
     parents: u32,
     /// Keep the znodes after the measurement.
     #[arg(long)]
@@ -168,7 +186,8 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
     if cfg!(debug_assertions) {
         globals.output().remark(
             "This build is not optimised, so its figures are several times too low. Measure with \
-             `cargo build --profile dist --bin quorate`, and run target/dist/quorate as client and server.",
+             `cargo build --profile dist --bin quorate`, and run target/dist/quorate as client and \
+             server.",
         );
     }
 

@@ -97,7 +97,8 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
         }))?;
     } else if done.copied.get() {
         output.line(&format!(
-            "{} znodes are as in the source; {} written in {seconds:.1} s. Next: stop the writers, then --cutover",
+            "{} znodes are as in the source; {} written in {seconds:.1} s. Next: stop the writers, \
+             then --cutover",
             done.znodes.get(),
             done.changed.get()
         ))?;

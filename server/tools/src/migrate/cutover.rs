@@ -114,10 +114,13 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
         format!(" and {} behind them", job.record.at)
     };
     output.line(&format!(
-        "{} znodes with {} bytes are equal on both sides; this cluster leads from now on.\nNext:\n  1. Give clients \
-         the new connection string: the ZooKeeper ports of the nodes of {endpoints}{chroot}.\n  2. Start them. They \
-         open new sessions and create their ephemerals again.\n  3. Keep the old ensemble stopped or read-only until \
-         you are sure; what is written there is not copied any more.",
+        "{} znodes with {} bytes are equal on both sides; this cluster leads from now on.\n\
+         Next:\n\
+         \x20 1. Give clients the new connection string: the ZooKeeper ports of the nodes of \
+         {endpoints}{chroot}.\n\
+         \x20 2. Start them. They open new sessions and create their ephemerals again.\n\
+         \x20 3. Keep the old ensemble stopped or read-only until you are sure; what is written \
+         there is not copied any more.",
         found.znodes, found.bytes
     ))
 }
@@ -135,6 +138,7 @@ async fn compare(
         source.count(&job.source.root).await?,
     );
     source.catch_up(&job.source.root).await?;
+
     let mut pass = Pass {
         job,
         source,
@@ -208,8 +212,8 @@ async fn first_changed(
 
 fn still_changes(path: &str) -> Failure {
     let text = format!(
-        "the source still changes: {path} did just now. Stop the clients that write there (or disconnect them from \
-         it), then run the cutover again"
+        "the source still changes: {path} did just now. Stop the clients that write there (or \
+         disconnect them from it), then run the cutover again"
     );
     Failure::new(Exit::Conflict, text)
 }
@@ -249,8 +253,8 @@ async fn set_quotas(
         if over(quota.count, quota.limits.count_hard) || over(quota.bytes, quota.limits.bytes_hard)
         {
             globals.output().remark(&format!(
-                "{target_path} is above its hard quota, which this cluster always enforces: nothing can be added there; see \
-                 `quorate quota ls {target_path}`"
+                "{target_path} is above its hard quota, which this cluster always enforces: \
+                 nothing can be added there; see `quorate quota ls {target_path}`"
             ));
         }
     }

@@ -96,8 +96,8 @@ impl Findings {
     pub(super) fn check_all_copied(&self) -> Outcome {
         if let Some((path, why)) = self.unreadable.first_key_value() {
             let text = format!(
-                "{} znodes of the source cannot be read, the first is {path}: {why}; add --auth with a credential \
-                 that may read them, or leave them out with --skip",
+                "{} znodes of the source cannot be read, the first is {path}: {why}; add --auth \
+                 with a credential that may read them, or leave them out with --skip",
                 self.unreadable.len()
             );
             return Err(Failure::new(Exit::Denied, text));
@@ -107,8 +107,8 @@ impl Findings {
             Some((path, why)) => Err(Failure::new(
                 Exit::Conflict,
                 format!(
-                    "{} znodes of the source cannot be stored in this cluster, the first is {path}: {why}; change \
-                     them there, or leave them out with --skip",
+                    "{} znodes of the source cannot be stored in this cluster, the first is \
+                     {path}: {why}; change them there, or leave them out with --skip",
                     self.stuck.len()
                 ),
             )),

@@ -148,7 +148,9 @@ impl Survey {
     fn to_text(&self, job: &Job, phase: &str, other: Option<&str>) -> String {
         let Self { findings, ephemerals, largest, quotas, has_watch } = self;
         let mut text = format!(
-            "{} znodes with {} bytes of data at {}, to {}\nlargest: {} bytes at {}\nchanges are followed by {}; so far: {phase}\n",
+            "{} znodes with {} bytes of data at {}, to {}\n\
+             largest: {} bytes at {}\n\
+             changes are followed by {}; so far: {phase}\n",
             findings.znodes,
             findings.bytes,
             job.record.source,
@@ -182,8 +184,8 @@ impl Survey {
             "OTHER DATA AT THE TARGET; --merge keeps them",
             other.into_iter().map(str::to_owned).collect(),
         );
-        text += "containers and TTL znodes: ZooKeeper does not distinguish them from others; name them with \
-             --container and --ttl";
+        text += "containers and TTL znodes: ZooKeeper does not distinguish them from others; name \
+                 them with --container and --ttl";
         text
     }
 }
@@ -191,8 +193,8 @@ impl Survey {
 /// Returns the error for a target that has other data.
 pub(super) fn target_occupied_error(at: &str, path: &str) -> Failure {
     let text = format!(
-        "this cluster has other data at {at} ({path} is there); name another place with --at, or keep them with \
-         --merge"
+        "this cluster has other data at {at} ({path} is there); name another place with --at, or \
+         keep them with --merge"
     );
     Failure::new(Exit::Conflict, text)
 }

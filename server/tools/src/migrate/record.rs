@@ -1,5 +1,5 @@
-//! [`Record`]: describes a migration. It is stored as a znode of the cluster, together with a lock that allows only one
-//! step at a time to write.
+//! [`Record`]: describes a migration. It is stored as a znode of the cluster, together with a lock
+//! that allows only one step at a time to write.
 //!
 //! The record is written before the first znode is copied, and kept after the cutover. So a copy
 //! that is started by mistake later can't overwrite what clients have written since. Not here: the
@@ -102,8 +102,8 @@ impl Record {
         let conflict = |text: String| Err(Failure::new(Exit::Conflict, text));
         if self.phase == Phase::CutOver {
             return conflict(format!(
-                "{} was cut over to {} already, and clients may have written since; nothing is copied over it. To \
-                 start over, remove {} and what is below {}",
+                "{} was cut over to {} already, and clients may have written since; nothing is \
+                 copied over it. To start over, remove {} and what is below {}",
                 self.source,
                 self.at,
                 self.path(),
@@ -120,8 +120,8 @@ impl Record {
         ] {
             if then != now {
                 return conflict(format!(
-                    "the migration to {} was begun with {what} {then:?}, now it is {now:?}; repeat what it was begun \
-                     with, or remove {} to start over",
+                    "the migration to {} was begun with {what} {then:?}, now it is {now:?}; repeat \
+                     what it was begun with, or remove {} to start over",
                     self.at,
                     self.path()
                 ));

@@ -259,6 +259,7 @@ fn znode(job: &Job, path: &str, data: Answer, acl: Answer, children: Answer) -> 
     if [&data, &acl, &children].into_iter().any(|answer| *answer == Err(no_node)) {
         return Found::Gone;
     }
+
     match (data, acl, children) {
         (Ok(Response::Data { stat, .. }), ..) if stat.ephemeral_owner.0 != 0 => Found::Ephemeral,
         // Without permission to read the data, the stat still comes with the ACL, if that can be

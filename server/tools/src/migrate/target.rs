@@ -76,8 +76,8 @@ async fn read_one(client: &Client, path: &str) -> Result<Option<TargetZnode>, Er
 fn failure(path: &str, error: &Error) -> Failure {
     let why = match error.code() {
         Code::NoAuth => format!(
-            "{path}: this cluster's ACL does not allow it; add --auth with a credential that has all permissions, \
-             such as that of the super user (auth.super_digest)"
+            "{path}: this cluster's ACL does not allow it; add --auth with a credential that has \
+             all permissions, such as that of the super user (auth.super_digest)"
         ),
         Code::InvalidAcl => {
             format!("{path}: this cluster does not accept the ACL that the source has")

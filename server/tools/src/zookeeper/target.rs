@@ -1,4 +1,5 @@
-//! [`Target`]: the servers and the part of their tree to use, in the format of ZooKeeper's connection strings.
+//! [`Target`]: the servers and the part of their tree to use, in the format of ZooKeeper's
+//! connection strings.
 
 use std::fmt;
 

@@ -172,7 +172,8 @@ impl Evidence {
             let others = total - own;
             ensure!(
                 *passed <= others,
-                "client {client} passed a barrier for two {passed} times, the others came {others} times"
+                "client {client} passed a barrier for two {passed} times, the others came {others} \
+                 times"
             );
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! [`LargeSession`]: one session that holds many grants, with names and values at their limits, and many calls that wait for it.
+//! [`LargeSession`]: one session that holds many grants, with names and values at their limits, and
+//! many calls that wait for it.
 //!
 //! In each round the session is ended right before the fault. So its hooks and timers are still
 //! running while nodes are killed. Afterwards everything must have been handed over. Not here: the
@@ -148,7 +149,12 @@ impl LargeSession {
 
         // Readers wait for the first lock, and one call waits for each other grant.
         let reader = |number: usize| {
-            let args = json!({"key": name, "holder": number.to_string(), "mode": "shared", "meta": value(META_BYTES)});
+            let args = json!({
+                "key": name,
+                "holder": number.to_string(),
+                "mode": "shared",
+                "meta": value(META_BYTES),
+            });
             call(successor.clone(), "lock", "acquire", args)
         };
         let readers = try_join_all((0..READERS).map(reader).collect::<Vec<_>>());

@@ -1,4 +1,5 @@
-//! [`Worker`]: one client that uses one recipe without pause, through its typed API, and records the results.
+//! [`Worker`]: one client that uses one recipe without pause, through its typed API, and records
+//! the results.
 //!
 //! A call may fail for a temporary reason. If a recipe traps, is suspended, or can't decode its own
 //! client's call, the test fails. Not here: whether the results are consistent (`evidence.rs`).
@@ -542,6 +543,7 @@ impl Worker {
 
     async fn barrier(&mut self) -> Result<bool> {
         let barrier = self.client.barrier("b").timeout(SHORT_WAIT);
+
         // The choice depends on the common progress, so that the workers usually choose the same
         // part at the same time.
         match self.progress.acked() / 4 % 4 {

@@ -127,6 +127,7 @@ fn order_of_checks(pair: &mut Pair) {
     pair.expect(a, &create_as(1, "/shut", Some(b""), mine, 0), 0);
     pair.expect(a, &create("/shut/kid", b"", 0), 0);
     pair.expect(a, &create("/shut/kid/deep", b"", 0), 0);
+
     for request in [
         set_data("/shut", None, 77),
         set_data("/shut", None, 0),

@@ -119,12 +119,14 @@ fn steps_see_each_other(pair: &mut Pair) {
         ]),
         0,
     );
+
     pair.expect(a, &multi(&[create("/see/e", b"", 1), create("/see/e/x", b"", 0)]), 0);
     pair.expect(
         a,
         &multi(&[create("/see/e", b"", 1), delete("/see/e", 0), create("/see/e", b"", 0)]),
         0,
     );
+
     pair.expect(a, &get_data("/see/e", false), 0);
     pair.expect(a, &get_data("/see/a", false), 0);
     pair.expect(a, &get_children2("/see", false), 0);
