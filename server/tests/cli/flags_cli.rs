@@ -2,7 +2,8 @@
 //!
 //! Not here: which documents are valid and how flags are evaluated (`core/flags`).
 
-#[allow(dead_code)] // each test takes its part
+mod page;
+
 use std::{
     fs,
     path::Path,

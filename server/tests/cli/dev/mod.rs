@@ -21,6 +21,8 @@ pub struct Dev {
     pub endpoints: String,
     /// The addresses for ZooKeeper clients.
     pub zookeeper: String,
+    /// The addresses for HTTP.
+    pub http: String,
     pub pids: Vec<i32>,
     data: PathBuf,
 }
@@ -79,6 +81,7 @@ impl Dev {
             child,
             endpoints: joined("endpoints"),
             zookeeper: joined("zookeeper"),
+            http: joined("http"),
             pids,
             data: data.to_owned(),
         }
