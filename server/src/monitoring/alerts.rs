@@ -191,6 +191,7 @@ pub fn rules() -> String {
          \x20 - name: quorate\n\
          \x20   rules:\n",
     );
+
     for Alert { name, severity, expression, lasts, summary, action } in ALERTS {
         // Every JSON string is also one in YAML.
         let quoted = |text: &str| serde_json::Value::from(text).to_string();

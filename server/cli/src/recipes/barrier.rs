@@ -198,9 +198,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Show { key, instance } => {
             let client = connect::reader(globals).await?;
             let state = client.barrier(&key).on(instance.name("barrier")).state().await?;
-            let rendezvous = state.rendez_vous.map(
-                |rendezvous| json!({"waiting": rendezvous.waiting, "parties": rendezvous.parties}),
-            );
+            let rendezvous = state
+                .rendez_vous
+                .map(|state| json!({"waiting": state.waiting, "parties": state.parties}));
             let double = state.double.map(|double| {
                 json!({
                     "entering": double.entering,
