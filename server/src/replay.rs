@@ -220,13 +220,15 @@ fn run(
     let mut trial = Trial::new(&state, admitted, instance, recipes);
     let mut decoder = Decoder::default();
     let mut calls = 0;
-    let mut known = has(&state, instance);
+    let mut known = has_instance(&state, instance);
+
     while let Some(entry) = reader.entry().map_err(|error| refused(file, error))? {
         let zxid = zxid_of(state.zxid_base(), entry.index);
         // Only the very first entry comes before all zxids.
         if zxid <= state.last_zxid() && (entry.index > 0 || !entry.command.is_empty()) {
             return Err(damaged(format!("entry {zxid} does not follow {}", state.last_zxid())));
         }
+
         if entry.command.is_empty() {
             if zxid > state.last_zxid() {
                 state.skip(zxid);
@@ -234,6 +236,7 @@ fn run(
             }
             continue;
         }
+
         let command = decoder
             .decode(&entry.command)
             .map_err(|error| damaged(format!("entry {zxid}: {error}")))?;
@@ -248,17 +251,19 @@ fn run(
                 recipes,
             );
         }
-        known = known || has(&state, instance);
+        known = known || has_instance(&state, instance);
     }
+
     let Head { zxid, digest, cluster, .. } = facts.head;
     if (state.last_zxid(), state.digest()) != (zxid, digest) || state.cluster() != Some(cluster) {
         return Err(damaged(format!(
-            "this build calculates digest {} at {}, the cluster had {digest} at {zxid}; replay it with the cluster's \
-             version",
+            "this build calculates digest {} at {}, the cluster had {digest} at {zxid}; replay it \
+             with the cluster's version",
             state.digest(),
             state.last_zxid()
         )));
     }
+
     if !known {
         let view = state.view();
         let names: Vec<String> = view.instances().map(|instance| instance.name).collect();
@@ -268,6 +273,7 @@ fn run(
             if names.is_empty() { "there are none".into() } else { names.join(", ") }
         )));
     }
+
     let recorded = state.instance(instance).and_then(|instance| instance.facts.plugin);
     let divergence = trial.divergence;
     Ok(Report {
@@ -280,13 +286,14 @@ fn run(
     })
 }
 
-fn has(state: &State, instance: &str) -> bool {
+fn has_instance(state: &State, instance: &str) -> bool {
     state.instance(instance).is_some()
 }
 
 fn is_call(command: &Command, instance: &str, applied: &Applied) -> bool {
-    let ran = matches!(&applied.reply, Some((_, _, Verdict::Answered { zxid, .. })) if *zxid == applied.zxid);
-    ran && matches!(&command.body, Body::Write { write: Write::Call(call), .. } if call.instance == instance)
+    let Some((_, _, Verdict::Answered { zxid, .. })) = &applied.reply else { return false };
+    let Body::Write { write: Write::Call(call), .. } = &command.body else { return false };
+    *zxid == applied.zxid && call.instance == instance
 }
 
 /// The run with the other component.
@@ -297,7 +304,7 @@ struct Trial<'a> {
     divergence: Option<Divergence>,
     /// Outputs of both runs that are not compared yet, while the instance migrates in the recording
     /// or has calls waiting from the migration.
-    meantime: Option<(Vec<VisibleOutput>, Vec<VisibleOutput>)>,
+    deferred: Option<(Vec<VisibleOutput>, Vec<VisibleOutput>)>,
 }
 
 impl<'a> Trial<'a> {
@@ -314,7 +321,7 @@ impl<'a> Trial<'a> {
             recorded: Vec::new(),
             against: vec![VisibleOutput::Activated(Err(failure))],
         });
-        Self { state, instance, plugin: id, divergence, meantime: None }
+        Self { state, instance, plugin: id, divergence, deferred: None }
     }
 
     fn skip(&mut self, zxid: Zxid) {
@@ -348,22 +355,25 @@ impl<'a> Trial<'a> {
             }
             _ => None,
         };
+
         let tried = self.state.apply(zxid, term, activates.as_ref().unwrap_or(command), recipes);
         let mut then = visible_outputs(applied);
         let mut now = visible_outputs(&tried);
         if let Err(failure) = self.state.finish_migration(self.instance, recipes) {
             now.push(VisibleOutput::Activated(Err(failure)));
         }
-        let began = self.meantime.is_some();
+
+        let began = self.deferred.is_some();
         let migrates = recorded.is_some_and(|instance| instance.facts.status == Status::Migrating);
-        if let Some((then_before, now_before)) = self.meantime.take() {
+        if let Some((then_before, now_before)) = self.deferred.take() {
             then.splice(0..0, then_before);
             now.splice(0..0, now_before);
         }
         if migrates || began && recorded.is_some_and(|instance| instance.pending > 0) {
-            self.meantime = Some((then, now));
+            self.deferred = Some((then, now));
             return;
         }
+
         if began {
             remove_answered_parks(&mut then);
             remove_answered_parks(&mut now);
@@ -375,6 +385,7 @@ impl<'a> Trial<'a> {
                 now.retain(|output| !matches!(output, VisibleOutput::Activated(_)));
             }
         }
+
         let mut missing = without(&then, &now);
         let mut new = without(&now, &then);
         // An activation that was refused in the cluster, too, changed nothing there.
@@ -385,6 +396,7 @@ impl<'a> Trial<'a> {
             missing.push(VisibleOutput::Activated(Ok(())));
             new.push(VisibleOutput::Activated(Err(failure)));
         }
+
         if missing.is_empty() && new.is_empty() && order_of(&then) == order_of(&now) {
             return;
         }
@@ -422,17 +434,20 @@ fn visible_outputs(applied: &Applied) -> Vec<VisibleOutput> {
             }
         });
     }
+
     let completions = applied.completions.iter();
     all.extend(completions.map(|(session, seq, _, answer)| VisibleOutput::Answer {
         session: *session,
         seq: *seq,
         answer: answer.clone(),
     }));
+
     let notices = applied.notices.iter();
     all.extend(notices.map(|(session, notice)| VisibleOutput::Notice {
         session: *session,
         payload: notice.payload.clone(),
     }));
+
     let emitted = applied.changes.iter().filter(|change| change.kind == EventKind::Emitted);
     all.extend(emitted.map(|change| VisibleOutput::Event {
         path: change.path.to_string(),
@@ -524,380 +539,5 @@ fn describe_entry(command: &Command) -> (&'static str, Option<SessionId>, Option
 }
 
 #[cfg(test)]
-mod tests {
-    use std::{
-        fs,
-        path::PathBuf,
-        sync::{
-            Arc,
-            atomic::{AtomicU8, Ordering},
-        },
-    };
-
-    use bytes::BytesMut;
-    use quorate_model::{Call, Code};
-    use quorate_plugin_host::Host;
-    use quorate_tree::{
-        Caller, Digest, FEATURE_LEVEL_SIGNED_RECIPES, Origin, Stamp, command::OpenSession, snapshot,
-    };
-    use tempfile::TempDir;
-
-    use super::*;
-    use quorate_node::recipes::recording::{self, Entry};
-
-    /// Applies entries on a single state and records them.
-    struct Cluster {
-        dir: TempDir,
-        host: Host,
-        basic: Admitted,
-        state: State,
-        index: u64,
-        snapshot: Vec<u8>,
-        first: u64,
-        entries: Vec<Entry>,
-    }
-
-    impl Cluster {
-        fn new() -> Self {
-            let host = engine::host().expect("this machine runs components");
-            let basic = host
-                .admit(include_bytes!("../../plugins/host/tests/guests/basic.wasm"))
-                .expect("admitted");
-            let mut cluster = Self {
-                dir: tempfile::tempdir().expect("a folder"),
-                host,
-                basic,
-                state: State::new(),
-                index: 0,
-                snapshot: Vec::new(),
-                first: 0,
-                entries: vec![Entry { index: 0, term: 1, command: Bytes::new() }],
-            };
-
-            cluster.apply(Body::Init { cluster: 7, zxid_base: 0 });
-            let Admitted { plugin, author, component, descriptor } = cluster.basic.clone();
-            let total = component.len() as u64;
-            let bytes = Bytes::copy_from_slice(&component);
-            cluster.order(RecipeCommand::PutPlugin {
-                plugin,
-                author,
-                descriptor,
-                offset: 0,
-                total,
-                bytes,
-            });
-
-            cluster.order(RecipeCommand::Activate {
-                instance: "it".into(),
-                plugin,
-                config: Bytes::new(),
-                new: true,
-            });
-
-            cluster
-        }
-
-        fn apply(&mut self, body: Body) -> Applied {
-            self.index += 1;
-            let command = Command { stamp: Stamp { wall_ms: 1, tick_ms: 1, seed: 5 }, body };
-            self.entries.push(Entry { index: self.index, term: 1, command: command.encode() });
-            // The engine needs as large a stack as in apply.
-            let state = &mut self.state;
-            let host = &self.host;
-            let zxid = Zxid(self.index);
-            std::thread::scope(|scope| {
-                let apply = || state.apply(zxid, 1, &command, host);
-                let worker =
-                    std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, apply);
-                worker.expect("a thread").join().expect("it applies")
-            })
-        }
-
-        fn order(&mut self, order: RecipeCommand) {
-            let applied = self.apply(Body::Recipe { order, origin: Origin::default() });
-            assert_eq!(applied.origins[0].1, OriginReply::Done);
-        }
-
-        fn open(&mut self) -> SessionId {
-            let nonce = self.index.into();
-            let open = OpenSession {
-                nonce,
-                secret_hash: [1; 32],
-                timeout_ms: 10_000,
-                origin: Origin::default(),
-            };
-            self.apply(Body::Open(open));
-            SessionId(self.index)
-        }
-
-        fn call(&mut self, session: SessionId, method: &str, args: &'static [u8]) -> Applied {
-            let seq = self.state.session(session).map_or(1, |session| session.last_seq + 1);
-            let caller =
-                Caller { session, generation: 1, seq, acked: seq - 1, identities: Arc::default() };
-            let args = Bytes::from_static(args);
-            let write = Write::Call(Call {
-                instance: "it".into(),
-                method: method.into(),
-                args,
-                ..Call::default()
-            });
-            self.apply(Body::Write { caller, write })
-        }
-
-        /// Starts the recording with a snapshot of the current state.
-        fn snapshot(&mut self) {
-            self.snapshot.clear();
-            snapshot::write(&self.state, b"", &mut self.snapshot, &mut |_| {})
-                .expect("memory takes it");
-            self.entries.clear();
-            self.first = self.index + 1;
-        }
-
-        fn record(&self, digest: Digest) -> PathBuf {
-            let head = Head {
-                cluster: 7,
-                snapshot_bytes: self.snapshot.len() as u64,
-                first: self.first,
-                entries: self.entries.len() as u64,
-                zxid: self.state.last_zxid(),
-                digest,
-            };
-            let mut out = BytesMut::from(&head.encode()[..]);
-            out.extend_from_slice(&self.snapshot);
-            self.entries.iter().for_each(|entry| recording::put(&mut out, entry));
-            let file = self.dir.path().join("log");
-            fs::write(&file, out).expect("writable");
-            file
-        }
-
-        fn replay(&self, against: &Admitted) -> Report {
-            with(&self.record(self.state.digest()), against, "it", &self.host)
-                .expect("a sound recording")
-        }
-
-        /// Parks a call and has another session answer it. Returns both sessions and the zxid of
-        /// the answering entry.
-        fn serve(&mut self) -> (SessionId, SessionId, Zxid) {
-            let waiter = self.open();
-            let server = self.open();
-            self.call(waiter, "park", b"");
-            let served = self.call(server, "free", b"{\"n\":1}");
-            assert_eq!(served.completions.len(), 1, "{served:?}");
-            (waiter, server, served.zxid)
-        }
-    }
-
-    /// Returns the same component under another id, with a changed descriptor. The id is a new one
-    /// each time: the tests share an engine, which finds compiled components by their ids.
-    fn other(
-        basic: &Admitted,
-        change: impl FnOnce(&mut quorate_tree::recipe::Descriptor),
-    ) -> Admitted {
-        static COUNT: AtomicU8 = AtomicU8::new(0);
-        let mut other = Admitted { plugin: PluginId([9; 32]), ..basic.clone() };
-        other.plugin.0[0] = COUNT.fetch_add(1, Ordering::Relaxed);
-        change(&mut other.descriptor);
-        other
-    }
-
-    #[test]
-    fn the_same_behaviour_differs_nowhere() {
-        let mut cluster = Cluster::new();
-        cluster.serve();
-        for from_snapshot in [false, true] {
-            if from_snapshot {
-                cluster.snapshot();
-                cluster.serve();
-            }
-            for against in [cluster.basic.clone(), other(&cluster.basic, |_| {})] {
-                let report = cluster.replay(&against);
-                assert_eq!((report.calls, report.divergence), (2, None), "{from_snapshot}");
-                assert_eq!(
-                    (report.recorded, report.against),
-                    (Some(cluster.basic.plugin), against.plugin)
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn the_first_entry_that_differs_is_named_with_both_answers() {
-        let mut cluster = Cluster::new();
-        cluster.snapshot();
-        let (waiter, server, served) = cluster.serve();
-        let without_free = other(&cluster.basic, |descriptor| {
-            descriptor.methods.retain(|method| method.name != "free")
-        });
-        let divergence = cluster.replay(&without_free).divergence.expect("it has no such method");
-        assert_eq!(
-            (divergence.zxid, divergence.what, divergence.session),
-            (served, "call", Some(server))
-        );
-        assert_eq!(divergence.call, Some(("free".into(), Bytes::from_static(b"{\"n\":1}"))));
-
-        let answer = |session, answer| VisibleOutput::Answer { session, seq: 1, answer };
-        assert_eq!(
-            divergence.recorded,
-            [
-                answer(server, Ok(Bytes::from_static(b"1"))),
-                answer(waiter, Ok(Bytes::from_static(b"{\"n\":1}")))
-            ]
-        );
-
-        let text = Code::UnknownMethod.to_string();
-        assert_eq!(divergence.against, [VisibleOutput::Written { session: server, seq: 1, text }]);
-    }
-
-    #[test]
-    fn a_refused_migration_is_a_divergence() {
-        let mut cluster = Cluster::new();
-        let newer = other(&cluster.basic, |descriptor| {
-            (descriptor.state_version, descriptor.min_state_version) = (9, 9)
-        });
-        cluster.serve();
-        // The instance is created with the new component, so there is nothing to migrate.
-        assert_eq!(cluster.replay(&newer).divergence, None);
-        cluster.snapshot();
-        let (_, _, last) = cluster.serve();
-        let divergence =
-            cluster.replay(&newer).divergence.expect("a version that it cannot migrate");
-        assert_eq!(divergence.what, "upgrade");
-        assert!(divergence.zxid < last);
-        let [VisibleOutput::Activated(Err(failure))] = &divergence.against[..] else {
-            panic!("{divergence:?}")
-        };
-        assert_eq!(failure.code, Code::Conflict);
-    }
-
-    #[test]
-    fn a_migration_over_several_entries_differs_by_what_it_does_alone() {
-        let mut cluster = Cluster::new();
-        cluster.apply(Body::SetFeature {
-            level: FEATURE_LEVEL_SIGNED_RECIPES,
-            origin: Origin::default(),
-        });
-
-        let moving = include_bytes!("../../plugins/host/tests/guests/moving.wasm");
-        let moving = cluster.host.admit(moving).expect("admitted");
-        let Admitted { plugin, author, component, descriptor } = moving.clone();
-        let total = component.len() as u64;
-        let bytes = Bytes::copy_from_slice(&component);
-        cluster.order(RecipeCommand::PutPlugin {
-            plugin,
-            author,
-            descriptor,
-            offset: 0,
-            total,
-            bytes,
-        });
-
-        let session = cluster.open();
-        let before = cluster.state.clone();
-        let activate = RecipeCommand::Activate {
-            instance: "it".into(),
-            plugin,
-            config: Bytes::new(),
-            new: false,
-        };
-
-        cluster.order(activate.clone());
-        cluster.call(session, "echo", b"meanwhile");
-        let migrates = |cluster: &Cluster| {
-            cluster.state.instance("it").expect("there").facts.status == Status::Migrating
-        };
-        assert!(migrates(&cluster));
-
-        while cluster.state.next_wake() == Some(0) {
-            cluster.apply(Body::Wake);
-        }
-        cluster.call(session, "echo", b"afterwards");
-        let without_echo =
-            other(&moving, |descriptor| descriptor.methods.retain(|method| method.name != "echo"));
-        assert_eq!(cluster.replay(&moving).divergence, None);
-        assert_eq!(
-            cluster.replay(&cluster.basic.clone()).divergence,
-            None,
-            "with the old one there is nothing to bring over"
-        );
-
-        let divergence = cluster.replay(&without_echo).divergence.expect("it answers nothing");
-        assert_eq!(divergence.recorded.len(), 1, "{divergence:?}");
-
-        // A recording that begins in the middle of the migration.
-        (cluster.state, cluster.index) = (before.clone(), before.last_zxid().0);
-        cluster.order(activate);
-        cluster.call(session, "echo", b"meanwhile");
-        assert!(migrates(&cluster));
-
-        cluster.snapshot();
-        while cluster.state.next_wake() == Some(0) {
-            cluster.apply(Body::Wake);
-        }
-        assert_eq!(cluster.replay(&moving).divergence, None);
-
-        cluster.call(session, "echo", b"afterwards");
-        let divergence =
-            cluster.replay(&without_echo).divergence.expect("it answers the later one not");
-        assert_eq!((divergence.what, divergence.zxid), ("call", cluster.state.last_zxid()));
-    }
-
-    #[test]
-    fn an_instance_keeps_its_status_under_another_component() {
-        let mut cluster = Cluster::new();
-        cluster.order(RecipeCommand::Suspend { instance: "it".into() });
-        cluster.snapshot();
-        let session = cluster.open();
-        cluster.call(session, "echo", b"suspended");
-        cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
-        cluster.call(session, "echo", b"inactive");
-        let plugin = cluster.basic.plugin;
-
-        cluster.order(RecipeCommand::Activate {
-            instance: "it".into(),
-            plugin,
-            config: Bytes::new(),
-            new: false,
-        });
-
-        cluster.call(session, "echo", b"active");
-        let same = other(&cluster.basic, |_| {});
-        assert_eq!(cluster.replay(&same).divergence, None);
-
-        // An inactive instance migrates when it is activated.
-        cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
-        cluster.snapshot();
-        cluster.order(RecipeCommand::Activate {
-            instance: "it".into(),
-            plugin,
-            config: Bytes::new(),
-            new: false,
-        });
-
-        let called = cluster.call(session, "echo", b"again").zxid;
-        let without_echo = other(&cluster.basic, |descriptor| {
-            descriptor.methods.retain(|method| method.name != "echo")
-        });
-        assert_eq!(
-            cluster.replay(&without_echo).divergence.map(|divergence| divergence.zxid),
-            Some(called)
-        );
-    }
-
-    #[test]
-    fn what_cannot_be_replayed_is_refused() {
-        let mut cluster = Cluster::new();
-        cluster.serve();
-        let file = cluster.record(Digest(1, 2));
-        let refused = with(&file, &cluster.basic, "it", &cluster.host).expect_err("another digest");
-        assert!(refused.to_string().contains("this build calculates digest"), "{refused}");
-        let file = cluster.record(cluster.state.digest());
-        let refused =
-            with(&file, &cluster.basic, "nothing", &cluster.host).expect_err("no such instance");
-        assert!(
-            refused.to_string().contains("no instance nothing; name one with --instance: it"),
-            "{refused}"
-        );
-        assert!(replay(&file, b"hello", None).is_err(), "no component");
-        assert!(matches!(facts(&file.with_extension("gone")), Err(OfflineError::Unusable(_))));
-    }
-}
+#[path = "replay_test.rs"]
+mod tests;

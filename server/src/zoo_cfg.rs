@@ -26,7 +26,7 @@ pub struct Reading {
 pub struct ZooCfgError(String);
 
 /// How a key is handled.
-enum Fate {
+enum Handling {
     /// It becomes this setting, with the same value.
     Same(&'static str),
     /// It is not needed, for this reason.
@@ -37,92 +37,109 @@ enum Fate {
 
 /// Keys that are handled one by one. Keys that are evaluated together (ports, servers) are in
 /// [`read`].
-const KEY_HANDLING: &[(&str, Fate)] = &[
-    ("minSessionTimeout", Fate::Same("zookeeper.min_session_timeout_ms")),
-    ("maxSessionTimeout", Fate::Same("zookeeper.max_session_timeout_ms")),
-    ("maxClientCnxns", Fate::Same("zookeeper.max_client_cnxns")),
-    ("maxCnxns", Fate::Same("limits.connections")),
-    ("jute.maxbuffer", Fate::Same("zookeeper.max_buffer_bytes")),
-    ("4lw.commands.whitelist", Fate::Same("zookeeper.words")),
-    ("reconfigEnabled", Fate::Same("zookeeper.reconfig_enabled")),
-    ("snapCount", Fate::Same("raft.snapshot_entries")),
-    ("dataLogDir", Fate::NotNeeded("the log lies in the data directory, next to the snapshots")),
-    ("initLimit", Fate::NotNeeded("a follower may take as long as it needs to catch up")),
+const KEY_HANDLING: &[(&str, Handling)] = &[
+    ("minSessionTimeout", Handling::Same("zookeeper.min_session_timeout_ms")),
+    ("maxSessionTimeout", Handling::Same("zookeeper.max_session_timeout_ms")),
+    ("maxClientCnxns", Handling::Same("zookeeper.max_client_cnxns")),
+    ("maxCnxns", Handling::Same("limits.connections")),
+    ("jute.maxbuffer", Handling::Same("zookeeper.max_buffer_bytes")),
+    ("4lw.commands.whitelist", Handling::Same("zookeeper.words")),
+    ("reconfigEnabled", Handling::Same("zookeeper.reconfig_enabled")),
+    ("snapCount", Handling::Same("raft.snapshot_entries")),
+    (
+        "dataLogDir",
+        Handling::NotNeeded("the log lies in the data directory, next to the snapshots"),
+    ),
+    ("initLimit", Handling::NotNeeded("a follower may take as long as it needs to catch up")),
     (
         "syncLimit",
-        Fate::NotNeeded(
+        Handling::NotNeeded(
             "raft.heartbeat_ms and raft.election_min_ms decide when a silent node is given up",
         ),
     ),
-    ("electionAlg", Fate::NotNeeded("there is one way to elect a leader")),
-    ("electionPortBindRetry", Fate::NotNeeded("elections have no port of their own")),
-    ("cnxTimeout", Fate::NotNeeded("peers are dialled again until they answer")),
-    ("connectToLearnerMasterLimit", Fate::NotNeeded("peers are dialled again until they answer")),
-    ("leaderServes", Fate::NotNeeded("every node serves clients")),
-    ("standaloneEnabled", Fate::NotNeeded("one server in the list is a cluster of one")),
+    ("electionAlg", Handling::NotNeeded("there is one way to elect a leader")),
+    ("electionPortBindRetry", Handling::NotNeeded("elections have no port of their own")),
+    ("cnxTimeout", Handling::NotNeeded("peers are dialled again until they answer")),
+    (
+        "connectToLearnerMasterLimit",
+        Handling::NotNeeded("peers are dialled again until they answer"),
+    ),
+    ("leaderServes", Handling::NotNeeded("every node serves clients")),
+    ("standaloneEnabled", Handling::NotNeeded("one server in the list is a cluster of one")),
     (
         "quorumListenOnAllIPs",
-        Fate::NotNeeded("set listen.peer to 0.0.0.0:PORT and listen.advertise_peer to the host"),
+        Handling::NotNeeded(
+            "set listen.peer to 0.0.0.0:PORT and listen.advertise_peer to the host",
+        ),
     ),
-    ("preAllocSize", Fate::NotNeeded("log segments are preallocated")),
-    ("snapSizeLimitInKb", Fate::NotNeeded("raft.log_bytes bounds the log between snapshots")),
+    ("preAllocSize", Handling::NotNeeded("log segments are preallocated")),
+    ("snapSizeLimitInKb", Handling::NotNeeded("raft.log_bytes bounds the log between snapshots")),
     (
         "forceSync",
-        Fate::NotNeeded("every acknowledgement is synced; there is no option against it"),
+        Handling::NotNeeded("every acknowledgement is synced; there is no option against it"),
     ),
-    ("fsync.warningthresholdms", Fate::NotNeeded("slow syncs are in /metrics")),
-    ("autopurge.snapRetainCount", Fate::NotNeeded("snapshots and logs are purged by themselves")),
-    ("autopurge.purgeInterval", Fate::NotNeeded("snapshots and logs are purged by themselves")),
-    ("extendedTypesEnabled", Fate::NotNeeded("container and TTL znodes are always there")),
+    ("fsync.warningthresholdms", Handling::NotNeeded("slow syncs are in /metrics")),
+    (
+        "autopurge.snapRetainCount",
+        Handling::NotNeeded("snapshots and logs are purged by themselves"),
+    ),
+    ("autopurge.purgeInterval", Handling::NotNeeded("snapshots and logs are purged by themselves")),
+    ("extendedTypesEnabled", Handling::NotNeeded("container and TTL znodes are always there")),
     (
         "globalOutstandingLimit",
-        Fate::NotNeeded("limits.outstanding_bytes bounds what is unanswered, in bytes"),
+        Handling::NotNeeded("limits.outstanding_bytes bounds what is unanswered, in bytes"),
     ),
-    ("clientPortListenBacklog", Fate::NotNeeded("the system's own backlog is used")),
-    ("clientCnxnFactory", Fate::NotNeeded("there is one network layer, with TLS")),
-    ("serverCnxnFactory", Fate::NotNeeded("there is one network layer, with TLS")),
-    ("metricsProvider.className", Fate::NotNeeded("Prometheus reads /metrics at listen.http")),
-    ("metricsProvider.httpHost", Fate::NotNeeded("Prometheus reads /metrics at listen.http")),
-    ("metricsProvider.httpPort", Fate::NotNeeded("Prometheus reads /metrics at listen.http")),
-    ("metricsProvider.exportJvmInfo", Fate::NotNeeded("there is no Java virtual machine")),
-    ("admin.enableServer", Fate::NotNeeded("/commands/* are always there, at listen.http")),
-    ("admin.commandURL", Fate::NotNeeded("commands are at /commands")),
-    ("admin.idleTimeout", Fate::NotNeeded("idle HTTP connections are closed by themselves")),
-    ("syncEnabled", Fate::NotNeeded("learners keep logs and snapshots too")),
-    ("localSessionsEnabled", Fate::NotNeeded("every session is known to the whole cluster")),
+    ("clientPortListenBacklog", Handling::NotNeeded("the system's own backlog is used")),
+    ("clientCnxnFactory", Handling::NotNeeded("there is one network layer, with TLS")),
+    ("serverCnxnFactory", Handling::NotNeeded("there is one network layer, with TLS")),
+    ("metricsProvider.className", Handling::NotNeeded("Prometheus reads /metrics at listen.http")),
+    ("metricsProvider.httpHost", Handling::NotNeeded("Prometheus reads /metrics at listen.http")),
+    ("metricsProvider.httpPort", Handling::NotNeeded("Prometheus reads /metrics at listen.http")),
+    ("metricsProvider.exportJvmInfo", Handling::NotNeeded("there is no Java virtual machine")),
+    ("admin.enableServer", Handling::NotNeeded("/commands/* are always there, at listen.http")),
+    ("admin.commandURL", Handling::NotNeeded("commands are at /commands")),
+    ("admin.idleTimeout", Handling::NotNeeded("idle HTTP connections are closed by themselves")),
+    ("syncEnabled", Handling::NotNeeded("learners keep logs and snapshots too")),
+    ("localSessionsEnabled", Handling::NotNeeded("every session is known to the whole cluster")),
     (
         "localSessionsUpgradingEnabled",
-        Fate::NotNeeded("every session is known to the whole cluster"),
+        Handling::NotNeeded("every session is known to the whole cluster"),
     ),
-    ("enforceQuota", Fate::NotNeeded("hard limits of quotas are always enforced")),
+    ("enforceQuota", Handling::NotNeeded("hard limits of quotas are always enforced")),
     (
         "znode.container.checkIntervalMs",
-        Fate::NotNeeded("the leader looks for empty containers by itself"),
+        Handling::NotNeeded("the leader looks for empty containers by itself"),
     ),
     (
         "znode.container.maxPerMinute",
-        Fate::NotNeeded("the leader looks for empty containers by itself"),
+        Handling::NotNeeded("the leader looks for empty containers by itself"),
     ),
-    ("tcpKeepAlive", Fate::NotNeeded("silent connections are noticed by their pings")),
+    ("tcpKeepAlive", Handling::NotNeeded("silent connections are noticed by their pings")),
     (
         "DigestAuthenticationProvider.digestAlg",
-        Fate::Refused("digest identities are SHA-1 as clients expect"),
+        Handling::Refused("digest identities are SHA-1 as clients expect"),
     ),
-    ("skipACL", Fate::Refused("ACLs are always enforced")),
+    ("skipACL", Handling::Refused("ACLs are always enforced")),
     (
         "sessionRequireClientSASLAuth",
-        Fate::Refused("SASL is not offered; use TLS with client certificates (x509)"),
+        Handling::Refused("SASL is not offered; use TLS with client certificates (x509)"),
     ),
     (
         "enforce.auth.enabled",
-        Fate::Refused("it is not offered; use TLS with client certificates (x509)"),
+        Handling::Refused("it is not offered; use TLS with client certificates (x509)"),
     ),
-    ("quorum.auth.enableSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
-    ("quorum.auth.learnerRequireSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
-    ("quorum.auth.serverRequireSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
+    ("quorum.auth.enableSasl", Handling::Refused("SASL is not offered; use TLS between nodes")),
+    (
+        "quorum.auth.learnerRequireSasl",
+        Handling::Refused("SASL is not offered; use TLS between nodes"),
+    ),
+    (
+        "quorum.auth.serverRequireSasl",
+        Handling::Refused("SASL is not offered; use TLS between nodes"),
+    ),
     (
         "readonlymode.enabled",
-        Fate::NotNeeded(
+        Handling::NotNeeded(
             "there is no read-only mode: without a quorum no client gets in; see docs/zookeeper.md",
         ),
     ),
@@ -136,7 +153,8 @@ const FAMILIES: &[(&str, &str)] = &[
     ),
     (
         "ssl.",
-        "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for clients",
+        "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for \
+         clients",
     ),
     ("sslQuorum", "TLS between nodes is set by the [tls] keys for peers"),
     ("portUnification", "see docs/zookeeper.md for TLS and plain clients side by side"),
@@ -173,6 +191,7 @@ pub fn read(
         })?;
         lines.extend(properties(&path, &dynamic)?);
     }
+
     let mut reading = Reading::default();
     let mut set = |key, value: String, place: &str, old: &str| {
         reading.settings.push((key, value, format!("{place} {old}")));
@@ -182,6 +201,7 @@ pub fn read(
         // ZooKeeper's own files stay unchanged beside Quorate's, so that going back is possible.
         set("node.data", format!("{}/quorate", dir.trim_end_matches('/')), place, "dataDir");
     }
+
     let servers = servers(&mut lines)?;
     let own = own(&servers, data.as_ref().map(|(_, dir)| dir.as_str()), name, file)?;
     let every_address = |host: &str| {
@@ -189,12 +209,13 @@ pub fn read(
     };
     let notes = servers.iter().filter(|server| every_address(&server.host)).map(|server| {
         format!(
-            "{}: server.{} is at {}, where no other server reaches it: write its host name there, and the same list in the \
-             file of every server",
+            "{}: server.{} is at {}, where no other server reaches it: write its host name there, \
+             and the same list in the file of every server",
             server.place, server.id, server.host
         )
     });
     let notes: Vec<String> = notes.collect();
+
     if !servers.is_empty() {
         let place = &servers[0].place;
         let join: Vec<String> =
@@ -204,6 +225,7 @@ pub fn read(
     if let Some(own) = own {
         set("listen.peer", format!("{}:{}", own.host, own.peer_port), &own.place, "server.N");
     }
+
     let port = remove_key(&mut lines, "clientPort");
     let address = remove_key(&mut lines, "clientPortAddress");
     let listed = own.and_then(|own| own.client.clone().map(|client| (own.place.clone(), client)));
@@ -218,12 +240,14 @@ pub fn read(
     if let Some((place, client, old)) = client {
         set("listen.zookeeper", client, &place, old);
     }
+
     let admin_port = remove_key(&mut lines, "admin.serverPort");
     let admin_host = remove_key(&mut lines, "admin.serverAddress");
     if let Some((place, port)) = admin_port {
         let host = admin_host.map_or_else(|| "127.0.0.1".to_owned(), |(_, host)| host);
         set("listen.http", format!("{host}:{port}"), &place, "admin.serverPort");
     }
+
     if let Some((place, tick)) = remove_key(&mut lines, "tickTime") {
         // In ZooKeeper, the bounds of a session's timeout depend on the tick if they are not set.
         let tick: u64 = tick
@@ -238,15 +262,16 @@ pub fn read(
             }
         }
     }
+
     reading.notes = notes;
     for (place, key, value) in lines {
-        account(&mut reading, &place, &key, value)?;
+        convert_line(&mut reading, &place, &key, value)?;
     }
     Ok(reading)
 }
 
 /// Handles a line that does not depend on others.
-fn account(
+fn convert_line(
     reading: &mut Reading,
     place: &str,
     key: &str,
@@ -254,13 +279,16 @@ fn account(
 ) -> Result<(), ZooCfgError> {
     if key.starts_with("secureClientPort") {
         reading.notes.push(format!(
-            "{place}: {key} is not taken over: listen.zookeeper takes TLS once [tls] has a certificate for clients"
+            "{place}: {key} is not taken over: listen.zookeeper takes TLS once [tls] has a \
+             certificate for clients"
         ));
         return Ok(());
     }
-    let fate = KEY_HANDLING.iter().find(|(known, _)| *known == key).map(|(_, fate)| fate);
-    match fate {
-        Some(Fate::Same(ours)) => {
+
+    let handling =
+        KEY_HANDLING.iter().find(|(known, _)| *known == key).map(|(_, handling)| handling);
+    match handling {
+        Some(Handling::Same(ours)) => {
             // In ZooKeeper, these values mean the default.
             if (key == "maxCnxns" && value == "0")
                 || (key.ends_with("SessionTimeout") && value == "-1")
@@ -275,10 +303,10 @@ fn account(
             };
             reading.settings.push((ours, value, format!("{place} {key}")));
         }
-        Some(Fate::NotNeeded(reason)) => {
+        Some(Handling::NotNeeded(reason)) => {
             reading.notes.push(format!("{place}: {key} is not needed: {reason}"))
         }
-        Some(Fate::Refused(reason)) => {
+        Some(Handling::Refused(reason)) => {
             let off = matches!(value.as_str(), "false" | "no" | "SHA1" | "SHA-1" | "");
             if !off {
                 return Err(ZooCfgError(format!(
@@ -333,6 +361,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
             "{place}: {key}={value}: {what}; expected host:port:port[:role][;[address:]port]"
         ))
     };
+
     let id: u64 = id.parse().map_err(|_| wrong("the number after `server.` is none"))?;
     let (peer, client) = match value.split_once(';') {
         Some((peer, client)) => (peer, Some(client)),
@@ -343,6 +372,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
             "several addresses of one server are not taken: a node has one peer address",
         ));
     }
+
     let (host, ports) = match peer.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
         Some((host, ports)) => (format!("[{host}]"), ports),
         None => peer
@@ -353,6 +383,7 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
     if host.is_empty() {
         return Err(wrong("no host"));
     }
+
     let mut parts = ports.split(':');
     let peer_port = parts
         .next()
@@ -366,12 +397,13 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
         None | Some("participant") => {}
         Some("observer") => {
             return Err(wrong(
-                "observers are no first members: leave the line out, and `quorate member add` that node when the cluster \
-                 lives",
+                "observers are no first members: leave the line out, and `quorate member add` that \
+                 node when the cluster is running",
             ));
         }
         Some(_) => return Err(wrong("the role is neither participant nor observer")),
     }
+
     let client = client.map(|client| {
         let address =
             if client.contains(':') { client.to_owned() } else { format!("0.0.0.0:{client}") };
@@ -397,19 +429,23 @@ fn own<'a>(
             "{name}: there are servers and no dataDir, so that myid cannot be found"
         )));
     };
+
     let path = Path::new(data).join("myid");
     let file_name = path.display();
     let text = file(&path).map_err(|error| {
         ZooCfgError(format!(
-            "{file_name} cannot be read: {error}; write the number of this server there, as for ZooKeeper"
+            "{file_name} cannot be read: {error}; write the number of this server there, as for \
+             ZooKeeper"
         ))
     })?;
+
     let id: u64 = text.trim().parse().map_err(|_| {
         ZooCfgError(format!(
             "{file_name}: {:?} is no number; write that of this server",
             text.trim()
         ))
     })?;
+
     let found = servers.iter().find(|server| server.id == id);
     found.map(Some).ok_or_else(|| {
         ZooCfgError(format!("{file_name} says {id}, and {name} has no server.{id}; correct either"))
@@ -442,10 +478,12 @@ fn properties(name: &str, text: &str) -> Result<Vec<(String, String, String)>, Z
             line.pop();
             line += lines.next().map_or("", |(_, more)| more.trim());
         }
+
         let place = format!("{name}:{}", at + 1);
         let (key, value) = line.split_once('=').ok_or_else(|| {
             ZooCfgError(format!("{place}: {line:?} is no key=value; correct or remove the line"))
         })?;
+
         // This format has no quotes: a value that has them was copied from a shell script.
         let value = value.trim();
         let value =

@@ -52,16 +52,18 @@ fn an_ensemble_becomes_a_cluster() {
     assert_eq!(
         reading.notes,
         [
-            "zoo.cfg:3: initLimit is not needed: a follower may take as long as it needs to catch up",
-            "zoo.cfg:9: autopurge.purgeInterval is not needed: snapshots and logs are purged by themselves",
+            "zoo.cfg:3: initLimit is not needed: a follower may take as long as it needs to catch \
+             up",
+            "zoo.cfg:9: autopurge.purgeInterval is not needed: snapshots and logs are purged by \
+             themselves",
         ]
     );
 }
 
 #[test]
 fn every_mapped_key_is_one_of_ours() {
-    for (old, fate) in KEY_HANDLING {
-        if let Fate::Same(ours) = fate {
+    for (old, handling) in KEY_HANDLING {
+        if let Handling::Same(ours) = handling {
             assert!(KEYS.iter().any(|key| key.name == *ours), "{old} -> {ours}");
         }
     }
@@ -91,7 +93,8 @@ fn unknown_keys_and_families_are_named() {
     let hex = read("z", "jute.maxbuffer=0x1fffff\nminSessionTimeout=-1\n", &no_file).expect("good");
     assert_eq!(hex.settings.len(), 1);
     assert_eq!(setting(&hex, "zookeeper.max_buffer_bytes"), Some("2097151"));
-    let text = "dataDir=/d\nfoo.bar=1\nssl.keyStore.location=/x.jks\nsecureClientPort=2281\ngroup.1=1:2\nskipACL=no\n";
+    let text = "dataDir=/d\nfoo.bar=1\nssl.keyStore.location=/x.jks\nsecureClientPort=2281\n\
+                group.1=1:2\nskipACL=no\n";
     let reading = read("z", text, &no_file).expect("good");
     assert_eq!(reading.settings.len(), 1);
     assert_eq!(reading.notes.len(), 4, "{:?}", reading.notes);
@@ -100,7 +103,7 @@ fn unknown_keys_and_families_are_named() {
 }
 
 #[test]
-fn an_address_that_nobody_reaches_is_noted_and_quotes_are_ignored() {
+fn an_unreachable_address_is_noted_and_quotes_are_ignored() {
     let text = "dataDir=\"/d\"\nserver.1=0.0.0.0:2888:3888\nserver.2=\"zk2:2888:3888\"\n";
     let reading = read("z", text, &with_id("1")).expect("good");
     assert_eq!(setting(&reading, "cluster.join"), Some("0.0.0.0:2888,zk2:2888"));

@@ -189,6 +189,7 @@ fn texts(holder: &Holder) -> Vec<String> {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let admin = admin(globals)?;
     let output = globals.output();
+
     match command {
         Commands::Ls { identity } => {
             let all = admin.access().await?;
@@ -204,9 +205,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     "roles": holder.roles,
                 })
             };
+
             if !all.grants_required {
                 output.remark(
-                    "Reading, writing and calling need no grant now; `quorate access mode granted` changes that.",
+                    "Reading, writing and calling need no grant now; `quorate access mode granted` \
+                     changes that.",
                 );
             }
             output.show(&all.holders.iter().filter(is_listed).map(row).collect::<Vec<_>>())
@@ -214,19 +217,29 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Grant(args) => {
             let grant = args.grant()?;
             let zxid = admin.grant(&args.identity, std::slice::from_ref(&grant)).await?;
-            output.show(&json!({"identity": args.identity, "granted": grant.to_string(), "zxid": id(zxid.0)}))
+            output.show(&json!({
+                "identity": args.identity,
+                "granted": grant.to_string(),
+                "zxid": id(zxid.0),
+            }))
         }
         Commands::Revoke(args) => {
             let grant = args.grant()?;
             let zxid = admin.revoke(&args.identity, std::slice::from_ref(&grant)).await?;
-            output.show(&json!({"identity": args.identity, "revoked": grant.to_string(), "zxid": id(zxid.0)}))
+            output.show(&json!({
+                "identity": args.identity,
+                "revoked": grant.to_string(),
+                "zxid": id(zxid.0),
+            }))
         }
         Commands::Test(args) => {
             let grant = args.grant()?;
             let result = admin.test_access(Some(&args.identity), &grant).await?;
+
             if !result.grants_required {
                 output.remark(
-                    "Note: the mode is open, so it is allowed without a grant until `quorate access mode granted`.",
+                    "Note: the mode is open, so it is allowed without a grant until `quorate \
+                     access mode granted`.",
                 );
             }
             if result.acl_refuses {
@@ -235,6 +248,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     args.path
                 ));
             }
+
             if result.granted {
                 return output.show(&json!({"allowed": "yes"}));
             }
@@ -247,8 +261,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let required = mode == Mode::Granted;
             let zxid = admin.require_grants(required).await?;
             if required && admin.access().await?.holders.is_empty() {
-                output.remark("No identity has a grant yet: every client is refused until `quorate access grant`.");
+                output.remark(
+                    "No identity has a grant yet: every client is refused until `quorate access \
+                     grant`.",
+                );
             }
+
             // The mode is set, whether or not the node answers this.
             if required
                 && admin
@@ -258,6 +276,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             {
                 output.remark(&format!("Warning: {LOOPBACK_WARNING}."));
             }
+
             let name = if required { "granted" } else { "open" };
             output.show(&json!({"mode": name, "zxid": id(zxid.0)}))
         }
@@ -274,8 +293,16 @@ pub async fn run_role(globals: &Globals, command: RoleCommands) -> Outcome {
         RoleCommands::Ls => {
             let all = admin.access().await?;
             let role = |holder: &Holder| {
-                Some(holder.identity.as_ref().filter(|who| who.scheme == "role")?.id.clone())
+                Some(
+                    holder
+                        .identity
+                        .as_ref()
+                        .filter(|identity| identity.scheme == "role")?
+                        .id
+                        .clone(),
+                )
             };
+
             let rows = all.holders.iter().filter_map(|holder| {
                 let name = role(holder)?;
                 let having = all.holders.iter().filter(|other| other.roles.contains(&name));
@@ -319,12 +346,18 @@ fn until(expires_ms: u64) -> String {
 pub async fn run_token(globals: &Globals, command: TokenCommands) -> Outcome {
     let admin = admin(globals)?;
     let output = globals.output();
+
     match command {
         TokenCommands::Ls => {
             let all = admin.access().await?;
             let row = |token: &quorate_client::admin::Token| {
                 let grants: Vec<String> = token.grants.iter().map(grant_text).collect();
-                json!({"token": token.name, "grants": grants, "expires": until(token.expires_ms), "note": token.note})
+                json!({
+                    "token": token.name,
+                    "grants": grants,
+                    "expires": until(token.expires_ms),
+                    "note": token.note,
+                })
             };
             output.show(&all.tokens.iter().map(row).collect::<Vec<_>>())
         }

@@ -24,7 +24,12 @@ pub enum Commands {
     /// Example: quorate audit tail --follow
     Tail {
         /// Number of entries for each node.
-        #[arg(short = 'n', long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+        #[arg(
+            short = 'n',
+            long,
+            default_value_t = 20,
+            value_parser = clap::value_parser!(u32).range(1..=1_000)
+        )]
         last: u32,
         /// Continue to show new entries.
         #[arg(short, long)]
@@ -38,6 +43,7 @@ pub enum Commands {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let Commands::Tail { last, follow } = command;
     let Target { hosts, tls, .. } = context::target(globals)?;
+
     let mut entries = Vec::new();
     let mut live = Vec::new();
     let mut refused = None;
@@ -57,9 +63,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             }
         }
     }
+
     if entries.is_empty() && live.is_empty() {
         return refused.map_or(Ok(()), Err);
     }
+
     let mut lines = entries.into_iter().collect::<Result<Vec<String>, _>>()?;
     // Each line begins with its time.
     lines.sort();

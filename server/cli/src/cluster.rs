@@ -98,6 +98,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         limit_of(globals, matches!(command, Commands::Init { .. } | Commands::Transfer { .. })),
     )
     .await?;
+
     match command {
         Commands::Status => {
             let status =
@@ -113,14 +114,17 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     return show_cluster(globals, &status.cluster, &status.members);
                 }
             }
+
             let reply =
                 admin.init(v1::InitRequest { single }).await.map_err(admin::refused)?.into_inner();
             let recipes = access::admin(globals)?.timeout(limit_of(globals, true));
             if let Err(error) = recipes.standard_recipes().await {
                 globals.output().remark(&format!(
-                    "The standard recipes are still being set up ({error}); `quorate recipe list` shows those that are there."
+                    "The standard recipes are still being set up ({error}); `quorate recipe list` \
+                     shows those that are there."
                 ));
             }
+
             globals.output().remark("The cluster is running. Its members:");
             show_cluster(globals, &reply.cluster, &reply.members)
         }
@@ -151,6 +155,7 @@ pub async fn run_member(globals: &Globals, command: MemberCommands) -> Outcome {
     let mut admin =
         admin::connect_within(globals, limit_of(globals, !matches!(command, MemberCommands::Ls)))
             .await?;
+
     let reply = match command {
         MemberCommands::Ls => {
             let status =
@@ -179,6 +184,7 @@ pub async fn run_member(globals: &Globals, command: MemberCommands) -> Outcome {
             admin.replace_member(v1::ReplaceMemberRequest { old, new }).await
         }
     };
+
     show_members(globals, reply)
 }
 
@@ -265,6 +271,7 @@ pub fn member_table(all: &[v1::Member]) -> Value {
 fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
     let output = globals.output();
     let value = status_value(status);
+
     if output.is_json() {
         output.show(&value)?;
     } else {
@@ -278,6 +285,7 @@ fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
                 fields.shift_remove("warnings").unwrap_or_default(),
             )
         });
+
         output.show(&head)?;
         if let Some((_, warnings)) = rest {
             output.line("")?;
@@ -287,6 +295,7 @@ fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
             }
         }
     }
+
     if status.leader == 0 {
         return Err(Failure::new(Exit::Unreachable, no_leader(status)));
     }
@@ -298,6 +307,7 @@ pub fn no_leader(status: &v1::StatusReply) -> String {
     if status.cluster.is_empty() {
         return "the cluster is not initialised: run `quorate cluster init`".into();
     }
+
     let missing: Vec<String> = status
         .members
         .iter()
@@ -334,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_unreachable_member_has_not_told_is_left_out() {
+    fn an_unreachable_member_is_shown_without_numbers() {
         let up = v1::Member {
             id: 1,
             name: "db1".into(),
@@ -348,7 +358,7 @@ mod tests {
         assert_eq!((&table[0]["version"], &table[1]["version"]), (&json!("1"), &Value::Null));
         assert!(
             member_table(&[v1::Member::default()])[0].get("name").is_none(),
-            "nobody has a name"
+            "no member has a name"
         );
     }
 

@@ -70,18 +70,22 @@ impl From<NoTarget> for Failure {
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     let file = Contexts::file()?;
     let mut all = Contexts::read(&file)?;
+
     match command {
         Commands::Add { name, endpoints } => {
             let endpoints = with_parameters(&endpoints, &flags(globals)?);
             Target::parse(&endpoints)?;
             if hosts::token_of(&endpoints).is_some() {
-                let text = "a token doesn't belong in the file of contexts; leave it out, and set QUORATE_TOKEN";
+                let text = "a token doesn't belong in the file of contexts; leave it out, and set \
+                            QUORATE_TOKEN";
                 return Err(Failure::usage(text));
             }
+
             if all.contexts.is_empty() {
                 all.current = Some(name.clone());
                 globals.output().remark(&format!(
-                    "{name} is the first context, so every command goes there now; QUORATE_ENDPOINTS and --endpoints go before it."
+                    "{name} is the first context, so every command goes there now; \
+                     QUORATE_ENDPOINTS and --endpoints go before it."
                 ));
             }
             all.contexts.insert(name, Context { endpoints });
@@ -103,12 +107,17 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                 .contexts
                 .iter()
                 .map(|(name, context)| {
-                    json!({"name": name, "endpoints": context.endpoints, "current": all.current.as_ref() == Some(name)})
+                    json!({
+                        "name": name,
+                        "endpoints": context.endpoints,
+                        "current": all.current.as_ref() == Some(name),
+                    })
                 })
                 .collect();
             return globals.output().show(&rows);
         }
     }
+
     let text = toml::to_string(&all).map_err(|error| Failure::failed(error.to_string()))?;
     let write = || {
         file.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -150,6 +159,7 @@ fn flags(globals: &Globals) -> Outcome<Vec<(&'static str, String)>> {
             parameters.push((parameter, path::absolute(file)?.display().to_string()));
         }
     }
+
     parameters.extend(globals.tls_server_name.iter().map(|name| ("server_name", name.clone())));
     match parameters.iter().find(|(_, value)| value.contains(['&', '?'])) {
         Some((parameter, value)) => Err(Failure::usage(format!(

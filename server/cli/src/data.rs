@@ -1,8 +1,8 @@
 //! The commands for znodes: get, set, create, rm, deleteall, ls, tree, stat, sync and whoami.
 //!
 //! Names and behaviour are those of zkCli if it has the command. If `import` has stored a large
-//! file in parts, `get` returns the complete file, and listings omit the parts (`parts.rs`). Not
-//! here: editing in place, copying, searching.
+//! file in parts, `get` returns the complete file, and listings omit the parts (`large_files.rs`).
+//! Not here: editing in place, copying, searching.
 
 use std::{
     path::{Path, PathBuf},
@@ -19,9 +19,8 @@ use serde_json::{Value, json};
 use crate::{
     Globals, access, acl, connect, duration,
     exit::{Failure, Outcome},
-    files,
+    files, large_files,
     output::{self, id},
-    parts,
     recipes::{self, signals::Signals},
 };
 
@@ -69,7 +68,13 @@ pub enum Commands {
         #[arg(long, short)]
         recursive: bool,
         /// Fail unless this is the version of the znode.
-        #[arg(long, short = 'v', default_value_t = -1, allow_negative_numbers = true, conflicts_with = "recursive")]
+        #[arg(
+            long,
+            short = 'v',
+            default_value_t = -1,
+            allow_negative_numbers = true,
+            conflicts_with = "recursive"
+        )]
         version: i32,
     },
     /// Delete a znode and everything below it, like `rm --recursive`.
@@ -173,7 +178,12 @@ pub struct CreateArgs {
     ephemeral: bool,
     /// With --ephemeral: how long the znode stays if this command is killed or loses its
     /// connection; 1s to 5m.
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = recipes::session_timeout)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "10s",
+        value_parser = recipes::session_timeout
+    )]
     session_timeout: Duration,
     /// Append the next number of the parent to the name, with ten digits.
     #[arg(long, short)]
@@ -199,24 +209,7 @@ pub struct CreateArgs {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
-        Commands::Get { path, raw, reading } => {
-            let client = connect::reader(globals).await?;
-            let node = read(client.get(&path), reading).await?;
-            let data = match parts::Manifest::read(node.bytes()) {
-                Some(manifest) if !raw => {
-                    Some(Bytes::from(parts::fetch(&client, &path, &manifest?).await?))
-                }
-                _ => node.data,
-            };
-            if output.is_json() {
-                let (data, encoding) = output::data(data.as_deref());
-                return output.show(
-                    &json!({"path": path, "data": data, "encoding": encoding, "stat": output::stat(&node.stat)}),
-                );
-            }
-            let data = data.unwrap_or_default();
-            if raw { output.raw(&data) } else { output.data(&data) }
-        }
+        Commands::Get { path, raw, reading } => get(globals, path, raw, reading).await,
         Commands::Set { path, data, version } => {
             let data = data.read()?.unwrap_or_default();
             let client = connect::writer(globals).await?;
@@ -241,10 +234,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 call = call.with_stat();
             }
             let mut entries = if reading.local { call.local() } else { call }.stream();
+
             let mut rows = Vec::new();
             while let Some(entry) = entries.next().await {
                 let entry = entry?;
-                if entry.name == parts::HIDDEN && !all {
+                if entry.name == large_files::HIDDEN && !all {
                     continue;
                 }
                 rows.push(match entry.stat.filter(|_| long) {
@@ -279,28 +273,56 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let zxid = client.sync().await?;
             output.show(&json!({"zxid": id(zxid.0)}))
         }
-        Commands::Whoami => {
-            let client = connect::reader(globals).await?;
-            let identities = client.who_am_i().await?;
-            let rows: Vec<_> = identities
-                .iter()
-                .map(|identity| json!({"scheme": identity.scheme, "id": identity.id}))
-                .collect();
-            // Shown as remarks, because the output for programs is only the list of identities.
-            // Older nodes don't support this call.
-            if let Ok(reply) = access::admin(globals)?.who_am_i().await {
-                let grants: Vec<String> = reply.grants.iter().map(grant_text).collect();
-                let texts = [("Roles", reply.roles.join(" ")), ("Grants", grants.join(" "))];
-                for (name, text) in texts.iter().filter(|(_, text)| !text.is_empty()) {
-                    output.remark(&format!("{name}: {text}"));
-                }
-                if reply.administrator {
-                    output.remark("Can administer the cluster without a grant.");
-                }
-            }
-            output.show(&rows)
+        Commands::Whoami => whoami(globals).await,
+    }
+}
+
+async fn get(globals: &Globals, path: String, raw: bool, reading: Reading) -> Outcome {
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
+    let node = read(client.get(&path), reading).await?;
+    let data = match large_files::Manifest::read(node.bytes()) {
+        Some(manifest) if !raw => {
+            Some(Bytes::from(large_files::fetch(&client, &path, &manifest?).await?))
+        }
+        _ => node.data,
+    };
+
+    if output.is_json() {
+        let (data, encoding) = output::data(data.as_deref());
+        return output.show(&json!({
+            "path": path,
+            "data": data,
+            "encoding": encoding,
+            "stat": output::stat(&node.stat),
+        }));
+    }
+    let data = data.unwrap_or_default();
+    if raw { output.raw(&data) } else { output.data(&data) }
+}
+
+async fn whoami(globals: &Globals) -> Outcome {
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
+    let identities = client.who_am_i().await?;
+    let rows: Vec<_> = identities
+        .iter()
+        .map(|identity| json!({"scheme": identity.scheme, "id": identity.id}))
+        .collect();
+
+    // Shown as remarks, because the output for programs is only the list of identities.
+    // Older nodes don't support this call.
+    if let Ok(reply) = access::admin(globals)?.who_am_i().await {
+        let grants: Vec<String> = reply.grants.iter().map(grant_text).collect();
+        let texts = [("Roles", reply.roles.join(" ")), ("Grants", grants.join(" "))];
+        for (name, text) in texts.iter().filter(|(_, text)| !text.is_empty()) {
+            output.remark(&format!("{name}: {text}"));
+        }
+        if reply.administrator {
+            output.remark("Can administer the cluster without a grant.");
         }
     }
+    output.show(&rows)
 }
 
 async fn read<A>(call: quorate_client::ReadCall<A>, reading: Reading) -> Result<A, Error> {
@@ -336,9 +358,11 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
         mode,
         sequential: args.sequential,
     };
+
     let mut signals = args.ephemeral.then(Signals::install).transpose()?;
     let builder = connect::builder(globals, globals.timeout())?.timeout(args.session_timeout);
     let client = connect::open(globals, builder).await?;
+
     let created = async {
         if let Some(parent) =
             path::parent_of(&args.path).filter(|parent| args.parents && *parent != "/")
@@ -359,6 +383,7 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
         }
         Err(error) => Err(error.into()),
     };
+
     if let Ok((path, stat)) = &result {
         show_created(globals, path, stat)?;
         if let Some(signals) = &mut signals {
@@ -366,6 +391,7 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
             wait_for_signal(&client, signals).await?;
         }
     }
+
     client.close().await;
     result.map(|_| ())
 }
@@ -407,9 +433,10 @@ async fn remove(globals: &Globals, path: &str, recursive: bool, version: i32) ->
             1
         };
         // Without the znode, the parts of a large file are useless.
-        parts::sweep(&client, path, None).await?;
+        large_files::sweep(&client, path, None).await?;
         Ok(count)
     };
+
     let removed: Result<u64, Error> = removed.await;
     client.close().await;
     let count = removed?;
@@ -432,12 +459,14 @@ async fn tree(
     if !output.is_json() {
         output.line(top)?;
     }
+
     // Depth first without recursion: for each level, the siblings that are still to be shown.
     let mut levels = vec![children(client, top, all, reading).await?.into_iter().peekable()];
     let mut paths = vec![top.to_owned()];
     if depth == 0 {
         levels.clear();
     }
+
     while let Some(level) = levels.last_mut() {
         let Some((name, num_children)) = level.next() else {
             levels.pop();
@@ -446,6 +475,7 @@ async fn tree(
         };
         let last = level.peek().is_none();
         let path = path::join(paths.last().map_or("/", String::as_str), &name);
+
         if output.is_json() {
             output.line(
                 &json!({"path": path, "depth": levels.len(), "num_children": num_children})
@@ -459,6 +489,7 @@ async fn tree(
                 .collect();
             output.line(&format!("{stems}{}{name}", if last { "└── " } else { "├── " }))?;
         }
+
         if num_children > 0 && levels.len() < depth as usize {
             match children(client, &path, all, reading).await {
                 Ok(below) => {
@@ -486,7 +517,7 @@ async fn children(
     let mut found = Vec::new();
     while let Some(entry) = entries.next().await {
         let entry = entry?;
-        if all || entry.name != parts::HIDDEN {
+        if all || entry.name != large_files::HIDDEN {
             found.push((entry.name, entry.stat.map_or(0, |stat| stat.num_children)));
         }
     }

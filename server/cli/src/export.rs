@@ -26,7 +26,7 @@ use crate::{
     Globals, connect,
     exit::{Exit, Failure, Outcome},
     files::NewFile,
-    import, parts,
+    import, large_files,
     recipes::signals::unless_signalled,
 };
 
@@ -73,23 +73,27 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     if import::is_recipe_znode(&args.path) {
         return Err(Failure::new(Exit::Denied, format!("{}: {}", args.path, import::RECIPES_ONLY)));
     }
+
     let started = Instant::now();
     let client = connect::reader(globals).await?;
     if client.exists(&args.path).await?.is_none() {
         return Err(Failure::new(Exit::NotFound, format!("{}: no such znode", args.path)));
     }
     prepare(&args.dir, args.force)?;
+
     let bar = import::bar(globals, 0, "exporting");
     bar.set_length(0);
     let done = unless_signalled(walk(&client, &args, &bar)).await;
     bar.finish_and_clear();
     let done = done?;
-    for trouble in done.failed.iter().take(20) {
-        globals.output().remark(trouble);
+
+    for problem in done.failed.iter().take(20) {
+        globals.output().remark(problem);
     }
     if done.left_out {
         globals.output().remark(&format!("left out {RECIPES_ROOT}: {}", import::RECIPES_ONLY));
     }
+
     let seconds = started.elapsed().as_secs_f64();
     if globals.output().is_json() {
         globals.output().show(&json!({
@@ -107,6 +111,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             "{files} files and {folders} folders, {bytes} bytes in {seconds:.1} s; {failed} failed"
         ))?;
     }
+
     if done.failed.is_empty() {
         return Ok(());
     }
@@ -119,7 +124,8 @@ fn prepare(dir: &Path, force: bool) -> Outcome {
         Ok(true) if !force => Err(Failure::new(
             Exit::Conflict,
             format!(
-                "{}: the folder is not empty; name another, or add --force to write over what is there",
+                "{}: the folder is not empty; name another, or add --force to write over what is \
+                 there",
                 dir.display()
             ),
         )),
@@ -147,7 +153,8 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                 }
                 Err(error) => return Err(error.into()),
             };
-            if entry.name == parts::HIDDEN {
+
+            if entry.name == large_files::HIDDEN {
                 continue;
             }
             let path = path::join(&znode, &entry.name);
@@ -155,11 +162,13 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                 done.left_out = true;
                 continue;
             }
+
             let stat = entry.stat.unwrap_or_default();
             let Some(target) = inside(&dir, &entry.name) else {
                 done.failed.push(format!("{path}: the name cannot be a file name"));
                 continue;
             };
+
             let mut data = entry.data;
             if data.is_none() && stat.num_children == 0 {
                 // The znode has no data, or can't be read, or its data were omitted because the
@@ -172,6 +181,7 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                     }
                 }
             }
+
             let written = match data {
                 Some(data) if stat.num_children == 0 => {
                     write_file(client, &path, &data, &target, args.force).await.map(|bytes| {
@@ -239,14 +249,16 @@ async fn write_file(
             format!("{}: it exists; add --force to write over it", target.display()),
         ));
     }
+
     let mut file = NewFile::create(target, 0o666).map_err(named)?;
     let mut bytes = 0;
     let mut append = |piece: &[u8]| {
         bytes += piece.len() as u64;
         file.write_all(piece).map_err(named)
     };
-    match parts::Manifest::read(data) {
-        Some(manifest) => parts::fetch_into(client, path, &manifest?, &mut append).await?,
+
+    match large_files::Manifest::read(data) {
+        Some(manifest) => large_files::fetch_into(client, path, &manifest?, &mut append).await?,
         None => append(data)?,
     }
     file.finish(target).map_err(named)?;

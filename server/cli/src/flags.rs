@@ -129,7 +129,8 @@ fn read_file(file: &str) -> Outcome<Vec<u8>> {
     source.take(FILE_MAX_BYTES as u64 + 1).read_to_end(&mut content).map_err(unreadable)?;
     if content.len() > FILE_MAX_BYTES {
         return Err(Failure::usage(format!(
-            "{file} has more than {FILE_MAX_BYTES} bytes; expected at most {MAX_BYTES}: split it into several sets"
+            "{file} has more than {FILE_MAX_BYTES} bytes; expected at most {MAX_BYTES}: split it \
+             into several sets"
         )));
     }
     Ok(content)
@@ -164,9 +165,15 @@ async fn get(globals: &Globals, name: String, version: Option<u32>) -> Outcome {
             _ => (current(&set).await?, None),
         },
     };
+
     if output.is_json() {
         let (document, encoding) = crate::output::data(Some(&document));
-        return output.show(&json!({"set": set.name, "version": version, "document": document, "encoding": encoding}));
+        return output.show(&json!({
+            "set": set.name,
+            "version": version,
+            "document": document,
+            "encoding": encoding,
+        }));
     }
     print_document(output, &document)
 }
@@ -231,6 +238,7 @@ async fn log(globals: &Globals, name: String) -> Outcome {
     let set = Set { client: connect::reader(globals).await?, name };
     let state = known_state(globals, &set).await?;
     remark_unrecorded(output, &set.name, &state);
+
     let rows = state.versions.iter().rev().map(|version| {
         let Record { who, message, sha256, rollback_to, .. } = &version.record;
         if output.is_json() {
@@ -245,7 +253,12 @@ async fn log(globals: &Globals, name: String) -> Outcome {
         }
         let time = date(i64::try_from(version.time_ms / 1_000).unwrap_or(i64::MAX));
         // As text, since numbers are aligned to the right.
-        json!({"version": version.number.to_string(), "time": time, "who": who.as_deref().map(cell), "message": cell(message)})
+        json!({
+            "version": version.number.to_string(),
+            "time": time,
+            "who": who.as_deref().map(cell),
+            "message": cell(message),
+        })
     });
     output.show(&rows.collect::<Value>())
 }
@@ -254,6 +267,7 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
     let output = globals.output();
     let set = Set { client: connect::reader(globals).await?, name };
     let state = known_state(globals, &set).await?;
+
     let version_or_file = async |text: &str| match text.parse() {
         Ok(number) => set.document(&state.versions, number).await,
         Err(_) => read_document(text),
@@ -264,6 +278,7 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
         None if from.parse::<u32>().is_ok() => (version_or_file(from).await?, now()),
         None => (now(), version_or_file(from).await?),
     };
+
     let found = differences(&old, &new);
     if output.is_json() {
         return output
@@ -273,6 +288,7 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
         output.remark("No flag differs.");
         return Ok(());
     }
+
     let texts: Vec<String> = found.iter().map(|difference| difference.to_text()).collect();
     output.line(texts.join("\n").trim_end())
 }

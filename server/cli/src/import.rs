@@ -34,7 +34,7 @@ use sha2::{Digest, Sha256};
 use crate::{
     Globals, connect,
     exit::{Exit, Failure, Outcome, exit_of},
-    parts::{self, Put},
+    large_files::{self, Put},
 };
 
 /// Files stored at the same time. This stays below the session's limit of 128 writes in flight,
@@ -115,6 +115,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     if is_recipe_znode(&args.at) {
         return Err(Failure::new(Exit::Denied, format!("{}: {RECIPES_ONLY}", args.at)));
     }
+
     let started = Instant::now();
     let mut found = scan(&args.dir, &args.at, args.follow_links)?;
     let client = connect::open(
@@ -122,6 +123,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         connect::builder(globals, globals.timeout().max(CALL_TIMEOUT))?.reopen(),
     )
     .await?;
+
     let files = found.items.iter().filter(|item| !item.folder).count() as u64;
     let bytes: u64 = found.items.iter().map(|item| item.size).sum();
     let bar = bar(globals, bytes, "importing");
@@ -129,15 +131,17 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     bar.finish_and_clear();
     client.close().await;
     let done = done?;
+
     let total = files + found.bad.len() as u64;
-    let mut troubles = found.bad;
-    troubles.extend(done.failed);
-    for trouble in troubles.iter().take(SHOWN_MAX) {
-        globals.output().remark(trouble);
+    let mut problems = found.bad;
+    problems.extend(done.failed);
+    for error in problems.iter().take(SHOWN_MAX) {
+        globals.output().remark(error);
     }
-    if troubles.len() > SHOWN_MAX {
-        globals.output().remark(&format!("... and {} more", troubles.len() - SHOWN_MAX));
+    if problems.len() > SHOWN_MAX {
+        globals.output().remark(&format!("... and {} more", problems.len() - SHOWN_MAX));
     }
+
     let seconds = started.elapsed().as_secs_f64();
     let summary = json!({
         "files": done.files,
@@ -147,23 +151,31 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         "replaced": done.replaced,
         "skipped_links": found.links,
         "skipped_special": found.special,
-        "failed": troubles.len(),
+        "failed": problems.len(),
         "seconds": (seconds * 1000.0).round() / 1000.0,
     });
     if globals.output().is_json() {
         globals.output().show(&summary)?;
     } else {
         globals.output().line(&format!(
-            "{} files and {} folders, {} bytes in {seconds:.1} s; {} in parts, {} replaced; skipped {} symbolic links and \
-             {} special files; {} failed",
-            done.files, done.folders, done.bytes, done.in_parts, done.replaced, found.links, found.special, troubles.len()
+            "{} files and {} folders, {} bytes in {seconds:.1} s; {} in parts, {} replaced; \
+             skipped {} symbolic links and {} special files; {} failed",
+            done.files,
+            done.folders,
+            done.bytes,
+            done.in_parts,
+            done.replaced,
+            found.links,
+            found.special,
+            problems.len()
         ))?;
     }
-    if troubles.is_empty() {
+
+    if problems.is_empty() {
         return Ok(());
     }
     let exit = if done.files < files { done.exit.unwrap_or(Exit::Failed) } else { Exit::Failed };
-    Err(Failure::new(exit, format!("{} of {total} files could not be stored", troubles.len())))
+    Err(Failure::new(exit, format!("{} of {total} files could not be stored", problems.len())))
 }
 
 /// Returns a progress bar on a terminal, and an invisible one otherwise.
@@ -177,8 +189,10 @@ pub fn bar(globals: &Globals, bytes: u64, activity: &'static str) -> ProgressBar
 }
 
 /// Why commands for files refuse the znodes of recipes.
-pub(super) const RECIPES_ONLY: &str = "what is there belongs to the recipes, and only they write it (queues, holders and \
-                                       waiters would not survive as files); `quorate snapshot save` and `restore` keep it whole";
+pub(super) const RECIPES_ONLY: &str = "what is there belongs to the recipes, and only they write \
+                                       it (queues, holders and waiters would not survive as \
+                                       files); `quorate snapshot save` and `restore` keep it \
+                                       whole";
 
 /// Whether a path belongs to the recipes.
 pub(super) fn is_recipe_znode(path: &str) -> bool {
@@ -209,6 +223,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
     }
     let top = fs::canonicalize(dir)
         .map_err(|error| Failure::usage(format!("{}: {error}", dir.display())))?;
+
     let mut folders = vec![(dir.to_path_buf(), at.to_owned(), Vec::new())];
     while let Some((folder, znode, via)) = folders.pop() {
         let is_top = found.items.is_empty();
@@ -221,6 +236,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 size: 0,
             });
         }
+
         let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>)
         {
             Ok(entries) => entries,
@@ -237,6 +253,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
         if is_volume {
             entries.retain(|(name, _)| !name.as_encoded_bytes().starts_with(b".."));
         }
+
         let mut below = Vec::new();
         for (name, entry) in entries {
             let file = entry.path();
@@ -247,6 +264,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                     continue;
                 }
             };
+
             let mut via = via.clone();
             if meta.is_symlink() {
                 let target =
@@ -260,6 +278,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 via.push(target);
                 meta = behind;
             }
+
             if !meta.is_dir() && !meta.is_file() {
                 found.special += 1;
                 continue;
@@ -268,13 +287,14 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 found.bad.push(format!("{}: the name is not UTF-8", file.display()));
                 continue;
             };
-            if name == parts::HIDDEN {
+            if name == large_files::HIDDEN {
                 found.bad.push(format!(
                     "{}: the name is reserved for parts of large files",
                     file.display()
                 ));
                 continue;
             }
+
             let path = path::join(&znode, name);
             if let Err(error) = path::validate(&path) {
                 found.bad.push(format!("{}: {error}", file.display()));
@@ -292,6 +312,7 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 });
             }
         }
+
         folders.extend(below.into_iter().rev());
     }
     Ok(found)
@@ -328,23 +349,26 @@ async fn import(
     if let Some(parent) = path::parent_of(&args.at).filter(|parent| *parent != "/") {
         client.ensure_path(parent).await?;
     }
+
     let mut waiting = items;
     while !waiting.is_empty() {
         let mut again = Vec::new();
         let mut queue: VecDeque<Item> = std::mem::take(&mut waiting).into();
         let mut bytes_in_flight = 0usize;
         let mut cost = std::collections::BTreeMap::new();
-        let mut flying = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         let mut number = 0u64;
+
         loop {
-            while flying.len() < FILES_AT_ONCE
-                && (bytes_in_flight < BYTES_AT_ONCE || flying.is_empty())
+            while in_flight.len() < FILES_AT_ONCE
+                && (bytes_in_flight < BYTES_AT_ONCE || in_flight.is_empty())
             {
                 let Some(item) = queue.pop_front() else { break };
                 let weight = usize::try_from(item.size)
                     .unwrap_or(usize::MAX)
-                    .min(parts::PART_BYTES * parts::PARTS_AT_ONCE);
-                (bytes_in_flight, number) = (bytes_in_flight + weight, number + 1);
+                    .min(large_files::PART_BYTES * large_files::PARTS_AT_ONCE);
+                bytes_in_flight += weight;
+                number += 1;
                 cost.insert(number, weight);
                 let tag = number;
                 let mut storing = Box::pin(async move { (tag, store(client, &item).await, item) });
@@ -352,14 +376,15 @@ async fn import(
                 // those of its children.
                 match futures::poll!(&mut storing) {
                     std::task::Poll::Ready(ready) => {
-                        flying.push(futures::future::Either::Left(std::future::ready(ready)))
+                        in_flight.push(futures::future::Either::Left(std::future::ready(ready)))
                     }
                     std::task::Poll::Pending => {
-                        flying.push(futures::future::Either::Right(storing))
+                        in_flight.push(futures::future::Either::Right(storing))
                     }
                 }
             }
-            let Some((tag, stored, item)) = flying.next().await else { break };
+
+            let Some((tag, stored, item)) = in_flight.next().await else { break };
             bytes_in_flight -= cost.remove(&tag).unwrap_or(0);
             match stored {
                 Ok(stored) => {
@@ -375,21 +400,23 @@ async fn import(
                         bar.set_message(format!("{} files", done.files));
                     }
                 }
-                Err(trouble) if trouble.passes() => again.push((item, trouble)),
-                Err(trouble) => done.fail(&item, &trouble),
+                Err(error) if error.is_temporary() => again.push((item, error)),
+                Err(error) => done.fail(&item, &error),
             }
         }
+
         // If every failure is a missing parent, another round can't help, because no parent is
         // being retried.
-        let hope = again.iter().any(|(_, trouble)| !trouble.is_missing_parent());
-        let patient = last_success.elapsed() < args.patience;
-        for (item, trouble) in again {
-            if hope && patient {
+        let can_succeed = again.iter().any(|(_, error)| !error.is_missing_parent());
+        let has_time = last_success.elapsed() < args.patience;
+        for (item, error) in again {
+            if can_succeed && has_time {
                 waiting.push(item);
             } else {
-                done.fail(&item, &trouble);
+                done.fail(&item, &error);
             }
         }
+
         if !waiting.is_empty() {
             waiting.sort_by(|a, b| a.path.cmp(&b.path));
             tokio::time::sleep(ROUND_PAUSE).await;
@@ -399,8 +426,8 @@ async fn import(
 }
 
 impl Done {
-    fn fail(&mut self, item: &Item, trouble: &ItemError) {
-        let (text, exit) = match trouble {
+    fn fail(&mut self, item: &Item, error: &ItemError) {
+        let (text, exit) = match error {
             ItemError::Cluster(error) => (error.to_string(), exit_of(error.code())),
             ItemError::Local(failure) => (failure.text.clone(), failure.exit),
         };
@@ -421,7 +448,7 @@ enum ItemError {
 impl ItemError {
     /// Whether a retry may succeed. All writes create or replace, so they can be repeated even if
     /// their outcome is unknown.
-    fn passes(&self) -> bool {
+    fn is_temporary(&self) -> bool {
         match self {
             ItemError::Cluster(error) => {
                 matches!(error.retry(), Retry::Safe | Retry::Unknown)
@@ -464,24 +491,26 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
             && !item.is_top;
         if was_file {
             client.submit_write(Write::Set { path: path.clone(), data: None, version: -1 }).await?;
-            parts::sweep(client, path, None).await?;
+            large_files::sweep(client, path, None).await?;
         }
         return Ok(Stored { bytes: 0, in_parts: false, replaced: was_file });
     }
+
     let local = |error: io::Error| Failure::failed(format!("{}: {error}", file.display()));
-    let small = if item.size <= parts::PART_BYTES as u64 {
+    let small = if item.size <= large_files::PART_BYTES as u64 {
         Some(fs::read(file).map_err(local)?)
     } else {
         None
     };
-    if let Some(data) = small.filter(|data| !parts::needed(data)) {
+    if let Some(data) = small.filter(|data| !large_files::needed(data)) {
         let bytes = data.len() as u64;
         let replaced = put(client, item, data.into()).await?;
         if replaced {
-            parts::sweep(client, path, None).await?;
+            large_files::sweep(client, path, None).await?;
         }
         return Ok(Stored { bytes, in_parts: false, replaced });
     }
+
     let manifest = measure(file).map_err(local)?;
     let open = File::open(file).map_err(local)?;
     let part = |number: u64| {
@@ -489,13 +518,14 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         let mut data = vec![
             0;
             usize::try_from(manifest.part_bytes.min(manifest.size - from))
-                .unwrap_or(parts::PART_BYTES)
+                .unwrap_or(large_files::PART_BYTES)
         ];
         open.read_exact_at(&mut data, from).map_err(local)?;
         Ok(Bytes::from(data))
     };
+
     let stored = async {
-        parts::store(client, path, &manifest, part).await.map_err(|failure| Failure {
+        large_files::store(client, path, &manifest, part).await.map_err(|failure| Failure {
             text: format!("{}: {}", file.display(), failure.text),
             ..failure
         })?;
@@ -506,17 +536,19 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         }
         put(client, item, manifest.bytes()).await
     };
+
     let replaced = match stored.await {
         Ok(replaced) => replaced,
-        Err(trouble) => {
+        Err(error) => {
             // A retry continues with the parts that are already stored.
-            if !trouble.passes() {
-                parts::discard(client, path, &manifest).await?;
+            if !error.is_temporary() {
+                large_files::discard(client, path, &manifest).await?;
             }
-            return Err(trouble);
+            return Err(error);
         }
     };
-    parts::sweep(client, path, Some(&manifest)).await?;
+
+    large_files::sweep(client, path, Some(&manifest)).await?;
     Ok(Stored { bytes: manifest.size, in_parts: true, replaced })
 }
 
@@ -524,12 +556,13 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
 ///
 /// Errors: Conflict if the znode has children; those of the cluster.
 async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, ItemError> {
-    match parts::put(client, &item.path, data).await? {
+    match large_files::put(client, &item.path, data).await? {
         Put::Created => Ok(false),
         Put::Replaced => Ok(true),
         Put::HasChildren => {
             let text = format!(
-                "{}: {} has children, so it can't become a file; delete it first, with `quorate rm --recursive`",
+                "{}: {} has children, so it can't become a file; delete it first, with `quorate rm \
+                 --recursive`",
                 item.file.display(),
                 item.path
             );
@@ -539,14 +572,14 @@ async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, ItemErro
 }
 
 /// Returns size and hash of a file, without loading all of it into memory.
-fn measure(file: &Path) -> io::Result<parts::Manifest> {
+fn measure(file: &Path) -> io::Result<large_files::Manifest> {
     let mut open = File::open(file)?;
     let mut hash = Sha256::new();
     let mut size = 0;
     let mut piece = vec![0; 256 * 1024];
     loop {
         match open.read(&mut piece)? {
-            0 => return Ok(parts::Manifest::new(size, &hash.finalize())),
+            0 => return Ok(large_files::Manifest::new(size, &hash.finalize())),
             read => {
                 hash.update(&piece[..read]);
                 size += read as u64;
@@ -568,7 +601,7 @@ mod tests {
         fs::create_dir_all(top.join("b/empty")).expect("folders");
         fs::write(top.join("a"), b"x").expect("a file");
         fs::write(top.join("b/c"), b"").expect("a file");
-        fs::write(top.join(parts::HIDDEN), b"").expect("a file");
+        fs::write(top.join(large_files::HIDDEN), b"").expect("a file");
         fs::write(top.join("bell\u{7}"), b"").expect("a file");
         fs::write(top.join(std::ffi::OsStr::from_bytes(&[0x66, 0xff])), b"").expect("a file");
         std::os::unix::fs::symlink("/etc", top.join("link")).expect("a link");
@@ -651,6 +684,9 @@ mod tests {
         fs::write(&file, vec![7; 700_000]).expect("a file");
         let manifest = measure(&file).expect("readable");
         assert_eq!((manifest.size, manifest.count()), (700_000, 2));
-        assert_eq!(manifest, parts::Manifest::new(700_000, &Sha256::digest(vec![7; 700_000])));
+        assert_eq!(
+            manifest,
+            large_files::Manifest::new(700_000, &Sha256::digest(vec![7; 700_000]))
+        );
     }
 }

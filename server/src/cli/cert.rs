@@ -65,7 +65,11 @@ pub enum Commands {
         #[arg(long, value_name = "DIR", default_value = ".")]
         dir: PathBuf,
         /// How long the CAs are valid, in days.
-        #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+        #[arg(
+            long,
+            default_value_t = 3_650,
+            value_parser = clap::value_parser!(u32).range(1..=36_500)
+        )]
         days: u32,
     },
     /// Create the certificates of a node: one for other nodes, which contains its member number,
@@ -126,12 +130,13 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Ca { dir, days } => {
             let made = [(PEER_CA, "quorate peer CA"), (CLIENT_CA, "quorate client CA")].map(
                 |(file, name)| {
-                    (file.to_owned(), tls::authority(name, valid(days)).map_err(Failure::usage))
+                    (file.to_owned(), tls::authority(name, validity(days)).map_err(Failure::usage))
                 },
             );
             write(globals, &dir, made)?;
             globals.output().remark(&format!(
-                "Keep {0}/*.key where no server is: whoever has them can make members and clients.\n\
+                "Keep {0}/*.key where no server is: anyone who has them can create members and \
+                 clients.\n\
                  Next, for each node: quorate cert node --dir {0} --id 1 --host db1",
                 dir.display()
             ));
@@ -139,29 +144,37 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Node { id, host, place } => {
             let mut hosts: Vec<String> =
-                host.iter().map(|host| bare(host)).collect::<Outcome<_>>()?;
+                host.iter().map(|host| bare_host(host)).collect::<Outcome<_>>()?;
             hosts.extend(LOCAL_HOSTS.map(String::from));
             hosts.sort();
             hosts.dedup();
+
             let peers = place.authority(PEER_CA)?;
             let clients = place.authority(CLIENT_CA)?;
             let made = [
                 (
                     format!("node-{id}-peer"),
-                    peers.peer(id, &hosts, valid(place.days)).map_err(Failure::usage),
+                    peers.peer(id, &hosts, validity(place.days)).map_err(Failure::usage),
                 ),
                 (
                     format!("node-{id}-client"),
-                    clients.server(id, &hosts, valid(place.days)).map_err(Failure::usage),
+                    clients.server(id, &hosts, validity(place.days)).map_err(Failure::usage),
                 ),
             ];
+
             let out = place.out();
             write(globals, out, made)?;
             globals.output().remark(&format!(
-                "Next, copy node-{id}-*.crt, node-{id}-*.key, {PEER_CA}.crt and {CLIENT_CA}.crt to that node, and into its \
-                 configuration:\n\n\
-                 [tls.peer]\ncert = \"node-{id}-peer.crt\"\nkey = \"node-{id}-peer.key\"\nca = \"{PEER_CA}.crt\"\n\n\
-                 [tls.client]\ncert = \"node-{id}-client.crt\"\nkey = \"node-{id}-client.key\"\nca = \"{CLIENT_CA}.crt\"\n"
+                "Next, copy node-{id}-*.crt, node-{id}-*.key, {PEER_CA}.crt and {CLIENT_CA}.crt \
+                 to that node, and into its configuration:\n\n\
+                 [tls.peer]\n\
+                 cert = \"node-{id}-peer.crt\"\n\
+                 key = \"node-{id}-peer.key\"\n\
+                 ca = \"{PEER_CA}.crt\"\n\n\
+                 [tls.client]\n\
+                 cert = \"node-{id}-client.crt\"\n\
+                 key = \"node-{id}-client.key\"\n\
+                 ca = \"{CLIENT_CA}.crt\"\n"
             ));
             Ok(())
         }
@@ -171,16 +184,17 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                     "--name is {name:?}, expected 1 to 64 bytes without a slash"
                 )));
             }
+
             let made = place
                 .authority(CLIENT_CA)?
-                .client(&name, valid(place.days))
+                .client(&name, validity(place.days))
                 .map_err(Failure::usage);
             let file = format!("client-{name}");
             let out = place.out();
             write(globals, out, [(file.clone(), made)])?;
             globals.output().remark(&format!(
-                "Next: quorate whoami --endpoints quorates://db1 --tls-ca {}/{CLIENT_CA}.crt --tls-cert {1}/{file}.crt \
-                 --tls-key {1}/{file}.key",
+                "Next: quorate whoami --endpoints quorates://db1 --tls-ca {}/{CLIENT_CA}.crt \
+                 --tls-cert {1}/{file}.crt --tls-key {1}/{file}.key",
                 place.dir.display(),
                 out.display()
             ));
@@ -207,6 +221,7 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
             .map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
         revoked.push((file, der, certificate.issuer));
     }
+
     let mut rows = Vec::new();
     for (ca, section) in [(CLIENT_CA, "tls.client"), (PEER_CA, "tls.peer")] {
         let signer = certificates(&place.dir.join(format!("{ca}.crt")))?.remove(0);
@@ -217,6 +232,7 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
         if own.is_empty() {
             continue;
         }
+
         let list = place.dir.join(format!("{ca}.crl"));
         let before = match fs::read_to_string(&list) {
             Ok(text) => Some(text),
@@ -226,16 +242,19 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
         let certificates: Vec<Vec<u8>> = own.iter().map(|(_, der, _)| der.clone()).collect();
         let text = place.authority(ca)?.revoked(before.as_deref(), &certificates);
         let text = text.map_err(|why| Failure::usage(format!("{}: {why}", list.display())))?;
+
         // Renamed into place, because nodes may read the list at any time.
         let fresh = list.with_extension("crl.new");
         let written = fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, &list));
         written.map_err(|error| Failure::failed(format!("{}: {error}", list.display())))?;
         rows.push(json!({"written": list.display().to_string(), "added": own.len()}));
         globals.output().remark(&format!(
-            "Next, copy {} to every node whose configuration has it as {section}.crl; nodes take it without a restart.",
+            "Next, copy {} to every node whose configuration has it as {section}.crl; nodes take \
+             it without a restart.",
             list.display()
         ));
     }
+
     if let Some((file, _, issuer)) = revoked.first() {
         let text = format!(
             "{}: signed by {issuer}, which is no CA in {}",
@@ -280,12 +299,12 @@ impl Place {
     }
 }
 
-fn valid(days: u32) -> Duration {
+fn validity(days: u32) -> Duration {
     Duration::from_secs(u64::from(days) * 86_400)
 }
 
 /// Returns a host without its port and brackets, as certificates contain it.
-fn bare(host: &str) -> Outcome<String> {
+fn bare_host(host: &str) -> Outcome<String> {
     let text = host.trim().trim_matches(['[', ']']);
     let name =
         text.chars().all(|c| c.is_ascii_alphanumeric() || "-._*".contains(c)) && !text.is_empty();
@@ -309,12 +328,14 @@ fn write<const N: usize>(
         .mode(0o700)
         .create(dir)
         .map_err(|error| failed(dir, error))?;
+
     let mut files = Vec::new();
     for (name, issued) in made {
         let Issued { cert, key } = issued?;
         files.push((dir.join(format!("{name}.crt")), cert, 0o644));
         files.push((dir.join(format!("{name}.key")), key, 0o600));
     }
+
     if let Some((path, ..)) = files.iter().find(|(path, ..)| path.exists()) {
         let text = format!(
             "{} is there already, and is not overwritten; write elsewhere with --out",
@@ -322,6 +343,7 @@ fn write<const N: usize>(
         );
         return Err(Failure::new(Exit::Conflict, text));
     }
+
     for (path, text, mode) in &files {
         let mut file = OpenOptions::new()
             .write(true)
@@ -331,6 +353,7 @@ fn write<const N: usize>(
             .map_err(|error| failed(path, error))?;
         file.write_all(text.as_bytes()).map_err(|error| failed(path, error))?;
     }
+
     let rows: Vec<Value> =
         files.iter().map(|(path, ..)| json!({"written": path.display().to_string()})).collect();
     globals.output().show(&rows)
@@ -341,6 +364,7 @@ fn describe(file: &Path) -> Outcome<Vec<Value>> {
     let found = certificates(file)?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
         as i64;
+
     found
         .iter()
         .map(|der| {
@@ -369,10 +393,10 @@ mod tests {
 
     #[test]
     fn hosts_are_names_or_addresses() {
-        assert_eq!(bare("[::1]").expect("an address"), "::1");
-        assert_eq!(bare("*.db.example").expect("a pattern"), "*.db.example");
+        assert_eq!(bare_host("[::1]").expect("an address"), "::1");
+        assert_eq!(bare_host("*.db.example").expect("a pattern"), "*.db.example");
         for wrong in ["", "db1:2281", "a b", "ü"] {
-            assert_eq!(bare(wrong).expect_err(wrong).exit, Exit::Usage);
+            assert_eq!(bare_host(wrong).expect_err(wrong).exit, Exit::Usage);
         }
     }
 }

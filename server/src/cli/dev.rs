@@ -11,10 +11,11 @@
 //! Not here: behaviour that differs from other nodes. The server has no development mode; temporary
 //! nodes only preallocate smaller files.
 
+mod layout;
+
 use std::{
     fs::{self, File},
     io::{self, BufRead, IsTerminal, Write},
-    net::TcpListener,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
@@ -28,12 +29,10 @@ use quorate_cli::{
 };
 use quorate_plugin_host::UserCache;
 use quorate_proto::v1;
-use quorate_seam::free_ports;
 use rustix::{
     process::{Pid, Signal, getpgrp, kill_process},
     termios::tcgetpgrp,
 };
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::{
     process::Command,
@@ -42,7 +41,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::ports;
+use layout::{Layout, layout_file, load_or_create_layout, save};
 
 pub use quorate_cli::parent::die_with_parent;
 
@@ -54,10 +53,6 @@ pub(super) const TEMPORARY_VARIABLE: &str = "QUORATE_TEMPORARY";
 
 /// Configures the size of the file that a node deletes when its disk is full.
 const RESERVE_VARIABLE: &str = "QUORATE_DISK__RESERVE_BYTES";
-
-/// The ports of node 1 for clients, peers, HTTP and ZooKeeper's clients. Each further node uses the
-/// next higher ones.
-const FIRST_PORTS: [u16; 4] = [2281, 2381, 9181, 2181];
 
 /// If a cluster isn't ready after this time, waiting longer won't help. It includes compiling the
 /// standard recipes in an unoptimised build on a busy machine.
@@ -91,14 +86,6 @@ pub struct Args {
     /// quit.
     #[arg(long)]
     commands: bool,
-}
-
-/// Saved beside the data, because the nodes know each other by these addresses.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Layout {
-    initialised: bool,
-    /// For each node the ports for clients, peers, HTTP and ZooKeeper's clients.
-    ports: Vec<[u16; 4]>,
 }
 
 /// One node and its process.
@@ -135,6 +122,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
     made.map_err(|error| {
         Failure::usage(format!("data directory {} cannot be made: {error}", dir.display()))
     })?;
+
     let dir = dir.canonicalize()?;
     let outcome = block_on(run_in(globals, &args, &dir));
     if temporary {
@@ -147,8 +135,8 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
 async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     let started = Instant::now();
     let mut stop = Stop::new()?;
-    let (ended, mut endings) = mpsc::unbounded_channel();
-    let mut layout = choose(globals, args, dir)?;
+    let (ended, mut exits) = mpsc::unbounded_channel();
+    let mut layout = load_or_create_layout(globals, args, dir)?;
 
     // On standard error, because programs expect the addresses in the first line of standard
     // output.
@@ -170,13 +158,13 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
             ended: ended.clone(),
         };
         let ready = tokio::select! {
-            ready = dev.start(&mut endings) => ready,
+            ready = dev.start(&mut exits) => ready,
             () = stop.wait() => Err(Failure::failed("interrupted")),
         };
         match ready {
             Ok(()) => break dev,
             Err(failure) => {
-                dev.end(&mut stop, &mut endings, true).await;
+                dev.stop_all(&mut stop, &mut exits, true).await;
                 let port_taken = failure.text.contains("is the port taken");
                 if !(port_taken && fresh && args.random_ports && attempt < RANDOM_ATTEMPTS) {
                     return Err(failure);
@@ -186,10 +174,11 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
                     fs::remove_dir_all(dir.join(format!("node-{id}")))?;
                 }
                 fs::remove_file(layout_file(dir))?;
-                layout = choose(globals, args, dir)?;
+                layout = load_or_create_layout(globals, args, dir)?;
             }
         }
     };
+
     dev.announce(globals, started.elapsed())?;
     // In the background, as with `quorate dev &`, the shell would stop this process when it reads
     // from the terminal.
@@ -200,14 +189,15 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
         println!("Here: kill N, restart N, pause N, resume N, leader, status, quit.");
         prompt();
     }
+
     loop {
         tokio::select! {
             () = stop.wait() => break,
-            Some((id, pid, status)) = endings.recv() => dev.note_end(globals, id, pid, &status),
+            Some((id, pid, status)) = exits.recv() => dev.handle_exit(globals, id, pid, &status),
             line = next_line(&mut lines) => match line {
                 None => break,
                 Some(line) => {
-                    if !dev.obey(globals, line.trim()).await? {
+                    if !dev.run_command(globals, line.trim()).await? {
                         break;
                     }
                     if interactive {
@@ -217,8 +207,9 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
             },
         }
     }
+
     globals.output().remark("Draining; Ctrl-C again stops it at once.");
-    dev.end(&mut stop, &mut endings, false).await;
+    dev.stop_all(&mut stop, &mut exits, false).await;
     Ok(())
 }
 
@@ -233,8 +224,8 @@ fn user_cache(globals: &Globals) -> Option<PathBuf> {
     };
 
     globals.output().remark(&format!(
-        "There is no cache for compiled recipes, so each new cluster compiles them: {problem}; name a folder of your \
-         own in {}.",
+        "There is no cache for compiled recipes, so each new cluster compiles them: {problem}; \
+         name a folder of your own in {}.",
         UserCache::VARIABLE
     ));
     None
@@ -249,88 +240,6 @@ fn folder_missing_in_path() -> Option<PathBuf> {
         std::env::split_paths(&path).find_map(|folder| folder.join("quorate").canonicalize().ok());
 
     if found.as_ref() == Some(&program) { None } else { program.parent().map(Path::to_owned) }
-}
-
-fn layout_file(dir: &Path) -> PathBuf {
-    dir.join("dev.json")
-}
-
-/// Returns the layout of the existing data, or a new one on free ports.
-fn choose(globals: &Globals, args: &Args, dir: &Path) -> Outcome<Layout> {
-    let file = layout_file(dir);
-    let layout = match fs::read(&file) {
-        Ok(text) => {
-            let layout: Layout = serde_json::from_slice(&text).map_err(|error| {
-                Failure::usage(format!(
-                    "{}: {error}; name another folder with --data",
-                    file.display()
-                ))
-            })?;
-            let nodes = layout.ports.len();
-            if args.nodes.is_some_and(|requested| usize::from(requested) != nodes) {
-                let text = format!(
-                    "{} holds a cluster of {nodes} nodes; leave --nodes out, or name another folder",
-                    dir.display()
-                );
-                return Err(Failure::usage(text));
-            }
-            if args.random_ports && has_default_ports(&layout) {
-                globals
-                    .output()
-                    .remark("The nodes know each other by their ports, so those of the data are used again.");
-            }
-            layout
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let nodes = args.nodes.unwrap_or(3);
-            let ports = if args.random_ports { random_ports(nodes)? } else { default_ports(nodes) };
-            let layout = Layout { initialised: false, ports };
-            save(dir, &layout)?;
-            layout
-        }
-        Err(error) => return Err(Failure::usage(format!("{}: {error}", file.display()))),
-    };
-    for &port in layout.ports.iter().flatten() {
-        if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
-            let in_use = error.kind() == io::ErrorKind::AddrInUse;
-            let by = ports::used_by_suffix(port);
-            let by = if by.is_empty() { " by another program" } else { &by };
-            let what =
-                if in_use { format!("is taken{by}") } else { format!("cannot be used: {error}") };
-            if !layout.initialised {
-                // The cluster was never started on these ports, so the next attempt may use others.
-                fs::remove_file(&file)?;
-            }
-            let advice = if layout.initialised {
-                "these data belong to it; end that program, or name another folder with --data"
-            } else {
-                "end that program, or add --random-ports"
-            };
-            return Err(Failure::usage(format!("port {port} {what}; {advice}")));
-        }
-    }
-    Ok(layout)
-}
-
-fn has_default_ports(layout: &Layout) -> bool {
-    u16::try_from(layout.ports.len()).is_ok_and(|nodes| layout.ports == default_ports(nodes))
-}
-
-fn save(dir: &Path, layout: &Layout) -> Outcome {
-    let text = serde_json::to_vec(layout).expect("numbers are always serializable");
-    let fresh = dir.join("dev.json.new");
-    fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, layout_file(dir))).map_err(|error| {
-        Failure::usage(format!("data directory {} cannot be written: {error}", dir.display()))
-    })
-}
-
-fn default_ports(nodes: u16) -> Vec<[u16; 4]> {
-    (0..nodes).map(|node| FIRST_PORTS.map(|first| first + node)).collect()
-}
-
-fn random_ports(nodes: u16) -> Outcome<Vec<[u16; 4]>> {
-    let ports = free_ports(usize::from(nodes) * 4)?;
-    Ok(ports.as_chunks().0.to_vec())
 }
 
 impl Dev {
@@ -354,14 +263,15 @@ impl Dev {
     /// installed.
     async fn start(
         &mut self,
-        endings: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
+        exits: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
     ) -> Outcome {
         for id in 1..=self.layout.ports.len() {
             let member = self.spawn(id)?;
             self.members.push(member);
         }
+
         let ended = async {
-            match endings.recv().await {
+            match exits.recv().await {
                 Some((id, _, _)) => id,
                 None => std::future::pending().await,
             }
@@ -370,7 +280,8 @@ impl Dev {
             ready = timeout(READY_DEADLINE, self.become_ready()) => match ready {
                 Ok(ready) => ready?,
                 Err(_) => {
-                    let text = format!("not ready after {} s{}", READY_DEADLINE.as_secs(), self.last_lines());
+                    let seconds = READY_DEADLINE.as_secs();
+                    let text = format!("not ready after {seconds} s{}", self.last_lines());
                     return Err(Failure::failed(text));
                 }
             },
@@ -379,9 +290,11 @@ impl Dev {
                     member.pid = None;
                 }
                 let log = self.log(id);
-                return Err(Failure::failed(format!("node {id} ended: {}; see {}", last_line(&log), log.display())));
+                let text = format!("node {id} ended: {}; see {}", last_line(&log), log.display());
+                return Err(Failure::failed(text));
             }
         }
+
         self.layout.initialised = true;
         save(&self.dir, &self.layout)
     }
@@ -408,6 +321,7 @@ impl Dev {
                 sleep(Duration::from_millis(20)).await;
             }
         }
+
         if !self.layout.initialised {
             let mut first =
                 admin::connect_to(&admin::plain(), &endpoints[0], READY_DEADLINE).await?;
@@ -420,6 +334,7 @@ impl Dev {
                 return Err(failure);
             }
         }
+
         for endpoint in &endpoints {
             let mut node = admin::connect_to(&admin::plain(), endpoint, short).await?;
             loop {
@@ -429,6 +344,7 @@ impl Dev {
                 }
             }
         }
+
         let recipes =
             quorate_client::admin::Admin::new(&endpoints.join(","))?.timeout(READY_DEADLINE);
         Ok(recipes.standard_recipes().await?)
@@ -438,6 +354,7 @@ impl Dev {
         let log = self.log(id);
         let out = File::options().create(true).append(true).open(&log);
         let out = out.map_err(|error| Failure::usage(format!("{}: {error}", log.display())))?;
+
         let mut command = Command::new(std::env::current_exe()?);
         command
             .arg("serve")
@@ -464,14 +381,17 @@ impl Dev {
             // A separate process group, because the terminal's Ctrl-C should only reach this
             // process, which then drains the nodes.
             .process_group(0);
+
         if self.layout.ports.len() > 1 {
             command.args(["--join", &self.addresses(1).join(",")]);
         }
+
         // The nodes share this directory, so that each recipe is compiled once and not once for
         // each node.
         if std::env::var_os(COMPILED_VARIABLE).is_none() {
             command.env(COMPILED_VARIABLE, self.dir.join("compiled"));
         }
+
         // Otherwise each node writes 192 MiB of zeros first, which is much of the time that a new
         // cluster needs.
         if self.is_temporary {
@@ -481,16 +401,19 @@ impl Dev {
                 std::env::var_os(RESERVE_VARIABLE).unwrap_or_else(|| "4MiB".into()),
             );
         }
+
         match &self.cache {
             Some(folder) => command.env(UserCache::VARIABLE, folder),
             None => command.env_remove(UserCache::VARIABLE),
         };
+
         let mut child = command
             .spawn()
             .map_err(|error| Failure::failed(format!("node {id} cannot be started: {error}")))?;
         let pid = child.id().ok_or_else(|| {
             Failure::failed(format!("node {id} exited at once; see {}", log.display()))
         })?;
+
         let (signals, mut requested) = mpsc::unbounded_channel();
         let ended = self.ended.clone();
         tokio::spawn(async move {
@@ -498,8 +421,8 @@ impl Dev {
                 tokio::select! {
                     status = child.wait() => break status,
                     Some(signal) = requested.recv() => {
-                        let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-                        if let Some(pid) = pid {
+                        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
+                        if let Some(pid) = pid.and_then(Pid::from_raw) {
                             // The process may have exited just now; then no signal is needed.
                             let _ = kill_process(pid, signal);
                         }
@@ -508,6 +431,7 @@ impl Dev {
             };
             let _ = ended.send((id, pid, status));
         });
+
         Ok(Member { id, pid: Some(pid), paused: false, signals })
     }
 
@@ -525,6 +449,7 @@ impl Dev {
             });
             return output.line(&line.to_string());
         }
+
         let mut text = format!(
             "{} node(s), ready in {:.1} s. Data and logs: {}\n\n",
             endpoints.len(),
@@ -539,6 +464,7 @@ impl Dev {
                 "  node {id}  clients {client}  zookeeper {zookeeper}  http://{http}  pid {pid}\n"
             );
         }
+
         text += &format!("\nWeb console: http://{}/\n", self.address(1, 2));
         text += "\nIn another terminal:\n\n";
         if let Some(folder) = folder_missing_in_path() {
@@ -546,11 +472,12 @@ impl Dev {
             text += &format!("  export PATH='{quoted}':$PATH\n");
         }
         text += &format!("  export QUORATE_ENDPOINTS={}\n", endpoints.join(","));
-        text += "  quorate create /hello world\n  quorate watch / --recursive\n  quorate cluster status\n";
+        text += "  quorate create /hello world\n  quorate watch / --recursive\n  quorate cluster \
+                 status\n";
         output.line(&text)
     }
 
-    fn note_end(
+    fn handle_exit(
         &mut self,
         globals: &Globals,
         id: usize,
@@ -571,7 +498,7 @@ impl Dev {
     }
 
     /// Runs one command of the prompt. Returns `false` for `quit`.
-    async fn obey(&mut self, globals: &Globals, line: &str) -> Outcome<bool> {
+    async fn run_command(&mut self, globals: &Globals, line: &str) -> Outcome<bool> {
         let output = globals.output();
         let (command, argument) = line.split_once(' ').unwrap_or((line, ""));
         let known = argument
@@ -579,6 +506,7 @@ impl Dev {
             .parse::<usize>()
             .ok()
             .filter(|id| (1..=self.members.len()).contains(id));
+
         match (command, known) {
             ("", _) => {}
             ("quit" | "exit" | "q", _) => return Ok(false),
@@ -598,7 +526,7 @@ impl Dev {
                 match (command, member.pid) {
                     ("restart", pid) => {
                         if pid.is_some() {
-                            self.end_one(id).await;
+                            self.kill_one(id).await;
                         }
                         self.members[id - 1] = self.spawn(id)?;
                         output.line(&format!("node {id} is starting"))?;
@@ -626,7 +554,7 @@ impl Dev {
     }
 
     /// Kills one node and waits until its ports are free.
-    async fn end_one(&mut self, id: usize) {
+    async fn kill_one(&mut self, id: usize) {
         let member = &mut self.members[id - 1];
         let _ = member.signals.send(Signal::KILL);
         // The task that waits for the process drops its receiver when the process has exited.
@@ -647,6 +575,7 @@ impl Dev {
                 .ok()?;
                 admin.status(v1::StatusRequest {}).await.ok()
             };
+
             if let Some(status) = answer.await.map(tonic::Response::into_inner) {
                 if status.leader != 0 {
                     return Some(status);
@@ -658,10 +587,10 @@ impl Dev {
     }
 
     /// Stops all nodes. Drains them first, unless `at_once` is set or another interruption arrives.
-    async fn end(
+    async fn stop_all(
         &mut self,
         stop: &mut Stop,
-        endings: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
+        exits: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
         at_once: bool,
     ) {
         let signal_all = |members: &[Member], signal: Signal| {
@@ -671,13 +600,15 @@ impl Dev {
                 let _ = member.signals.send(Signal::CONT);
             }
         };
+
         signal_all(&self.members, if at_once { Signal::KILL } else { Signal::TERM });
         let mut deadline =
             Instant::now() + Duration::from_millis(DRAIN_MS) + Duration::from_secs(2);
         let mut killed = at_once;
+
         while self.members.iter().any(|member| member.pid.is_some()) {
             let ended = tokio::select! {
-                ended = timeout_at(deadline, endings.recv()) => ended.ok().flatten(),
+                ended = timeout_at(deadline, exits.recv()) => ended.ok().flatten(),
                 () = stop.wait(), if !killed => None,
             };
             match ended {
@@ -780,54 +711,4 @@ fn last_line(log: &Path) -> String {
         .find(|line| !line.is_empty())
         .unwrap_or("without any output")
         .to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_cli::exit::Exit;
-
-    fn globals() -> Globals {
-        use clap::Parser;
-        super::super::Cli::try_parse_from(["quorate", "version", "--quiet"])
-            .expect("well-formed")
-            .globals
-    }
-
-    fn args(nodes: Option<u16>, random_ports: bool) -> Args {
-        Args { nodes, data: None, random_ports, commands: false }
-    }
-
-    #[test]
-    fn the_layout_is_kept_with_the_data() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let first = choose(&globals(), &args(Some(3), true), dir.path()).expect("free ports");
-        let mut ports: Vec<u16> = first.ports.iter().flatten().copied().collect();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), 12, "all ports differ");
-        assert_eq!(choose(&globals(), &args(None, false), dir.path()).expect("the same"), first);
-        assert_eq!(
-            choose(&globals(), &args(Some(1), true), dir.path()).expect_err("another").exit,
-            Exit::Usage
-        );
-    }
-
-    #[test]
-    fn a_taken_port_is_named_with_the_way_out() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let occupied = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
-        let port = occupied.local_addr().expect("bound").port();
-        save(dir.path(), &Layout { initialised: false, ports: vec![[port; 4]] }).expect("written");
-        let failure = choose(&globals(), &args(None, false), dir.path()).expect_err("taken");
-        assert_eq!(failure.exit, Exit::Usage);
-        assert!(
-            failure
-                .text
-                .contains(&format!("port {port} is taken by process {}", std::process::id()))
-                && failure.text.contains("--random-ports"),
-            "{failure}"
-        );
-        assert!(!layout_file(dir.path()).exists(), "the next try may take other ports");
-    }
 }

@@ -29,9 +29,15 @@ use output::Output;
 
 pub use quorate_cli::{
     Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export,
-    files, flags, import, output, part, parts, quota, session, txn, watch, zkcli,
+    files, flags, import, large_files, output, part, quota, session, txn, watch, zkcli,
 };
 pub use quorate_tools::{bench, migrate};
+
+/// The name of [`large_files`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `large_files`")]
+pub mod parts {
+    pub use quorate_cli::large_files::*;
+}
 
 /// The command line as a whole.
 #[derive(Clone, Debug, Parser)]
@@ -39,7 +45,8 @@ pub use quorate_tools::{bench, migrate};
     name = "quorate",
     version,
     about = "A coordination server and its command line",
-    after_help = "First steps: quorate dev, then quorate create /hello world. Global flags: quorate options.",
+    after_help = "First steps: quorate dev, then quorate create /hello world. Global flags: \
+                  quorate options.",
     max_term_width = 100
 )]
 pub struct Cli {
@@ -272,6 +279,7 @@ fn options(output: Output) -> Outcome {
     if output.is_json() {
         return output.show(&keys);
     }
+
     let command = Cli::command();
     let mut text = String::from("Flags of every command:\n");
     for argument in command.get_arguments().filter(|argument| argument.is_global_set()) {
@@ -280,11 +288,14 @@ fn options(output: Output) -> Outcome {
             argument.get_short().map_or_else(|| "    ".into(), |short| format!("-{short}, "));
         text += &format!("  {short}--{long:<15} {help}\n");
     }
-    text += "\nKeys of the configuration (file: [section] key; environment: QUORATE_SECTION__KEY; flag: --set KEY=VALUE):\n";
+
+    text += "\nKeys of the configuration (file: [section] key; environment: QUORATE_SECTION__KEY; \
+             flag: --set KEY=VALUE):\n";
     for key in quorate_node::config::KEYS {
         let default = if key.default.is_empty() { "-" } else { key.default };
         text += &format!("  {:<26} {default:<18} {}\n", key.name, key.about);
     }
+
     output.line(text.trim_end())
 }
 

@@ -28,13 +28,15 @@ const OVERVIEW: &[(&str, &str, &str, &str)] = &[
     ),
     (
         "Request time, 99th percentile",
-        "histogram_quantile(0.99, sum by (op, le) (rate(quorate_request_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
+        "histogram_quantile(0.99, sum by (op, le) \
+         (rate(quorate_request_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
         "{{op}}",
         "s",
     ),
     (
         "Disk sync time, 99th percentile",
-        "histogram_quantile(0.99, sum by (instance, le) (rate(quorate_wal_fsync_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
+        "histogram_quantile(0.99, sum by (instance, le) \
+         (rate(quorate_wal_fsync_seconds_bucket{instance=~\"$instance\"}[$__rate_interval])))",
         "{{instance}}",
         "s",
     ),
@@ -52,7 +54,13 @@ fn panel(id: u64, kind: &str, title: &str, about: &str, unit: &str, targets: &[T
     let targets: Vec<Value> = targets
         .iter()
         .zip('A'..)
-        .map(|((expression, legend), name)| json!({"expr": expression, "legendFormat": legend, "refId": name}))
+        .map(|((expression, legend), name)| {
+            json!({
+                "expr": expression,
+                "legendFormat": legend,
+                "refId": name,
+            })
+        })
         .collect();
     json!({
         "id": id,
@@ -60,7 +68,10 @@ fn panel(id: u64, kind: &str, title: &str, about: &str, unit: &str, targets: &[T
         "title": title,
         "description": about,
         "datasource": {"type": "prometheus", "uid": "${datasource}"},
-        "fieldConfig": {"defaults": {"unit": unit, "min": if unit == "none" { Value::Null } else { json!(0) }}, "overrides": []},
+        "fieldConfig": {
+            "defaults": {"unit": unit, "min": if unit == "none" { Value::Null } else { json!(0) }},
+            "overrides": [],
+        },
         "targets": targets,
     })
 }
@@ -88,6 +99,7 @@ fn panel_of(metric: &Metric, id: u64) -> Value {
         () if kind == "counter" => "ops",
         () => "none",
     };
+
     let targets = match kind.as_str() {
         "histogram" => [("0.5", "median"), ("0.99", "p99")]
             .map(|(quantile, part)| {
@@ -103,6 +115,7 @@ fn panel_of(metric: &Metric, id: u64) -> Value {
         }
         _ => vec![(format!("{name}{{{chosen}}}"), legend)],
     };
+
     let title = name.trim_start_matches("quorate_").trim_end_matches("_total").replace('_', " ");
     panel(id, "timeseries", &title, help, unit, &targets)
 }
@@ -111,6 +124,7 @@ fn panel_of(metric: &Metric, id: u64) -> Value {
 pub fn dashboard() -> Value {
     let mut ids = 1..;
     let mut next_id = || ids.next().unwrap_or_default();
+
     let of_overview = |(title, expression, legend, unit): &(&str, &str, &str, &str), id| {
         let kind = if legend.is_empty() { "stat" } else { "timeseries" };
         panel(id, kind, title, "", unit, &[((*expression).into(), (*legend).into())])
@@ -118,6 +132,7 @@ pub fn dashboard() -> Value {
     let mut panels: Vec<Value> =
         OVERVIEW.iter().map(|entry| of_overview(entry, next_id())).collect();
     let below = place(&mut panels, 0);
+
     let mut left = all_metrics();
     for ((title, beginnings), y) in ROWS.iter().zip(below..) {
         let is_in_row = |metric: &Metric| {
@@ -127,6 +142,7 @@ pub fn dashboard() -> Value {
         let (here, rest) = left.into_iter().partition(is_in_row);
         left = rest;
         let here: Vec<Metric> = here;
+
         let mut inside: Vec<Value> =
             here.iter().map(|metric| panel_of(metric, next_id())).collect();
         place(&mut inside, y + 1);
@@ -139,6 +155,7 @@ pub fn dashboard() -> Value {
             "panels": inside,
         }));
     }
+
     json!({
         "uid": "quorate",
         "title": "Quorate",
@@ -148,7 +165,12 @@ pub fn dashboard() -> Value {
         "refresh": "30s",
         "time": {"from": "now-3h", "to": "now"},
         "templating": {"list": [
-            {"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus"},
+            {
+                "name": "datasource",
+                "label": "Data source",
+                "type": "datasource",
+                "query": "prometheus",
+            },
             {
                 "name": "instance",
                 "label": "Node",

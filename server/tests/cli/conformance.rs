@@ -25,7 +25,7 @@ use quorate_binding::{
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// A cluster in separate processes, which exit when their standard input is closed.
 struct Cluster {
@@ -102,12 +102,12 @@ fn put<T>(map: &Mutex<HashMap<String, Arc<T>>>, name: &Value, value: T) {
 /// Waits for a call, until the deadline or until `cancelled` is set.
 fn wait<T: Send + 'static>(call: Call<T>, cancelled: &AtomicBool) -> Result<T> {
     let started = Instant::now();
-    call.wait(|| match cancelled.load(Ordering::Acquire) || started.elapsed() > PATIENCE {
+    call.wait(|| match cancelled.load(Ordering::Acquire) || started.elapsed() > TIMEOUT {
         true => Err(()),
         false => Ok(()),
     })
     .unwrap_or_else(|()| {
-        assert!(started.elapsed() <= PATIENCE, "not done in time");
+        assert!(started.elapsed() <= TIMEOUT, "not done in time");
         Err(Failure { code: "Cancelled".into(), ..Failure::argument("", "") })
     })
 }
@@ -136,9 +136,7 @@ fn text_of(data: Option<&[u8]>) -> Value {
     match data {
         None => Value::Null,
         Some(data) if data.len() > 1000 => {
-            let digest: String =
-                Sha256::digest(data).iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({ "sha256": digest })
+            json!({ "sha256": hex::encode(Sha256::digest(data)) })
         }
         Some(data) => match std::str::from_utf8(data) {
             Ok(text) => text.into(),
@@ -208,7 +206,7 @@ fn run(
         let options = ConnectOptions {
             timeout_ms: step["timeout_ms"].as_u64(),
             sessionless: step["sessionless"] == true,
-            connect_timeout_ms: Some(PATIENCE.as_millis() as u64),
+            connect_timeout_ms: Some(TIMEOUT.as_millis() as u64),
             ..ConnectOptions::default()
         };
         let address = cluster.endpoints[step["node"].as_u64().unwrap_or(1) as usize - 1].clone();
@@ -221,11 +219,12 @@ fn run(
     let client = get(&objects.clients, &name);
     let path = text(&step["path"]);
     let local = step["local"] == true;
-    let args = step["args"].to_string();
+
     Ok(match operation {
         "close" => wait(client.close(), cancelled)?.into(),
         "create" => {
-            json!({"path": wait(client.create(path, data(&step["data"]), create_options(step)), cancelled)?.path})
+            let create = client.create(path, data(&step["data"]), create_options(step));
+            json!({"path": wait(create, cancelled)?.path})
         }
         "get" => {
             let node = wait(client.get(path, local), cancelled)?;
@@ -265,6 +264,19 @@ fn run(
                 .collect();
             json!({"succeeded": succeeded, "steps": results})
         }
+        "watch" | "next" | "stop" => run_watch(step, &client, objects, cancelled)?,
+        _ => run_recipe(step, &client, objects, cancelled)?,
+    })
+}
+
+/// Runs an operation of a watch.
+fn run_watch(
+    step: &Value,
+    client: &Client,
+    objects: &Objects,
+    cancelled: &AtomicBool,
+) -> Result<Value> {
+    Ok(match text(&step["do"]).as_str() {
         "watch" => {
             let options = WatchOptions {
                 recursive: step["recursive"] == true,
@@ -272,19 +284,39 @@ fn run(
                 since: id(&step["since"]),
                 ..WatchOptions::default()
             };
-            put(&objects.watches, &step["watch"], wait(client.watch(path, options), cancelled)?);
+            let watch = wait(client.watch(text(&step["path"]), options), cancelled)?;
+            put(&objects.watches, &step["watch"], watch);
             Value::Null
         }
         "next" => {
             let changes = wait(get(&objects.watches, &step["watch"]).next_batch(1), cancelled)?;
-            let change = changes.first().expect("the watch goes on");
+            let change = changes.first().expect("the watch continues");
             let data = text_of(change.data.as_deref());
-            json!({"kind": change.kind, "path": change.path, "zxid": change.zxid.to_string(), "data": data})
+            json!({
+                "kind": change.kind,
+                "path": change.path,
+                "zxid": change.zxid.to_string(),
+                "data": data,
+            })
         }
         "stop" => {
             get(&objects.watches, &step["watch"]).stop();
             Value::Null
         }
+        other => panic!("no operation {other:?}"),
+    })
+}
+
+/// Runs an operation of a recipe.
+fn run_recipe(
+    step: &Value,
+    client: &Client,
+    objects: &Objects,
+    cancelled: &AtomicBool,
+) -> Result<Value> {
+    let args = step["args"].to_string();
+
+    Ok(match text(&step["do"]).as_str() {
         "acquire" => match wait(client.acquire(&text(&step["kind"]), &args), cancelled)? {
             None => Value::Null,
             Some(lease) => {

@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     serve::{BINARY, Serve},
-    support::PATIENCE,
+    support::TIMEOUT,
 };
 
 fn released(file: &str) -> PathBuf {
@@ -75,22 +75,27 @@ async fn znode(client: &Client, path: &str) -> Option<Value> {
     };
     let acl = client.get_acl(path).await.expect("it is there").0;
     let stat = &node.stat;
-    let hash: String =
-        Sha256::digest(node.bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(Sha256::digest(node.bytes()));
     let bytes = node.data.as_ref().map_or(-1, |data| data.len() as i64);
     let acl: Vec<String> =
         acl.iter().map(|entry| format!("{}:{}", entry.identity, entry.permissions.0)).collect();
     Some(json!({
-        "path": path, "sha256": hash, "bytes": bytes, "czxid": stat.czxid.0.to_string(), "mzxid": stat.mzxid.0.to_string(),
+        "path": path,
+        "sha256": hash,
+        "bytes": bytes,
+        "czxid": stat.czxid.0.to_string(),
+        "mzxid": stat.mzxid.0.to_string(),
         "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
-        "ephemeral_owner": stat.ephemeral_owner.0.to_string(), "children": stat.num_children, "acl": acl,
+        "ephemeral_owner": stat.ephemeral_owner.0.to_string(),
+        "children": stat.num_children,
+        "acl": acl,
     }))
 }
 
 /// Returns a client that may read everything.
 async fn operator(data: &Path) -> Client {
     // Reads wait while the node compiles the recipes of the old state.
-    let patient = Client::builder().operation_timeout(PATIENCE).connect_timeout(PATIENCE);
+    let patient = Client::builder().operation_timeout(TIMEOUT).connect_timeout(TIMEOUT);
     patient.connect(&format!("unix:{}", data.join("admin.sock").display())).await.expect("connects")
 }
 
@@ -139,7 +144,8 @@ async fn a_data_directory_opens_with_all_that_it_held() {
 #[tokio::test]
 async fn a_backup_is_restored() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (data, backup) = (dir.path().join("data"), released("data/snapshots/1892-1.qs"));
+    let data = dir.path().join("data");
+    let backup = released("data/snapshots/1892-1.qs");
     let restored = Command::new(BINARY)
         .args(["snapshot", "restore"])
         .arg(backup)

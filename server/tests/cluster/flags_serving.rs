@@ -37,7 +37,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::support::{PATIENCE, eventually};
+use crate::support::{TIMEOUT, eventually};
 
 const EMPTY: &str = r#"{"flags":{}}"#;
 
@@ -48,7 +48,8 @@ fn document(size: i32) -> String {
             "size": {"state": "ENABLED", "variants": {"only": size}, "defaultVariant": "only"},
             "team/beta": {
                 "state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off",
-                "targeting": {"if": [{"==": [{"var": "plan"}, "pro"]}, "on", null]}, "metadata": {"owner": "ann"},
+                "targeting": {"if": [{"==": [{"var": "plan"}, "pro"]}, "on", null]},
+                "metadata": {"owner": "ann"},
             },
             "later": {"state": "DISABLED", "variants": {"on": true}, "defaultVariant": "on"},
             "broken": {"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "missing"},
@@ -104,7 +105,7 @@ async fn sync(
     let message = SyncFlagsRequest { provider_id: "test".into(), selector: selector.into() };
     let request = request(message, secret)?;
     let opened =
-        timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).sync_flags(request)).await?;
+        timeout(TIMEOUT, FlagSyncServiceClient::new(channel.clone()).sync_flags(request)).await?;
     Ok(opened?.into_inner())
 }
 
@@ -112,20 +113,20 @@ async fn fetch(channel: &Channel, selector: &str, secret: Option<&str>) -> Resul
     let message = FetchAllFlagsRequest { provider_id: String::new(), selector: selector.into() };
     let request = request(message, secret).expect("well-formed");
     let fetched =
-        timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).fetch_all_flags(request))
+        timeout(TIMEOUT, FlagSyncServiceClient::new(channel.clone()).fetch_all_flags(request))
             .await;
     Ok(fetched.expect("in time")?.into_inner().flag_configuration)
 }
 
 async fn next(stream: &mut Streaming<SyncFlagsResponse>) -> Result<String> {
-    let message = timeout(PATIENCE, stream.message()).await.context("no document in time")??;
+    let message = timeout(TIMEOUT, stream.message()).await.context("no document in time")??;
     Ok(message.context("the stream ended")?.flag_configuration)
 }
 
 /// Waits until a stream ends, and returns why.
 async fn ended(stream: &mut Streaming<SyncFlagsResponse>) -> Result<Status> {
-    let last = timeout(PATIENCE, stream.message()).await.context("still open")?;
-    last.err().context("the stream ended without an error, or goes on")
+    let last = timeout(TIMEOUT, stream.message()).await.context("still open")?;
+    last.err().context("the stream ended without an error, or continues")
 }
 
 async fn token(
@@ -176,7 +177,7 @@ async fn a_stream_sends_the_current_document_and_each_valid_change() -> Result<(
     // The node begins to drain.
     cluster.node(0)?.context().closing().cancel();
     for stream in [&mut early, &mut second, &mut waits] {
-        while let Ok(Some(_)) = timeout(PATIENCE, stream.message()).await.context("still open")? {}
+        while let Ok(Some(_)) = timeout(TIMEOUT, stream.message()).await.context("still open")? {}
     }
     Ok(())
 }
@@ -360,7 +361,7 @@ async fn send(
     let mut socket = TcpStream::connect(address).await?;
     socket.write_all(format!("{text}\r\n{body}").as_bytes()).await?;
     let mut answer = String::new();
-    timeout(PATIENCE, socket.read_to_string(&mut answer)).await??;
+    timeout(TIMEOUT, socket.read_to_string(&mut answer)).await??;
     let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP")?;
     let status = head.split(' ').nth(1).context("no status")?.parse()?;
     Ok(Answer { status, head: head.to_owned(), body: body.to_owned() })
@@ -386,7 +387,13 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
     assert_eq!((missing.status, &missing.json()["errorCode"]), (404, &json!("FLAG_NOT_FOUND")));
 
     client.create("/flags/app", document(1)).await?;
-    let size = json!({"key": "size", "reason": "STATIC", "variant": "only", "value": 1, "metadata": {"team": "web"}});
+    let size = json!({
+        "key": "size",
+        "reason": "STATIC",
+        "variant": "only",
+        "value": 1,
+        "metadata": {"team": "web"},
+    });
     let found = evaluate("size", "{}").await?;
     assert_eq!((found.status, found.json()), (200, size.clone()));
     assert_eq!(found.header("content-type"), Some("application/json"));
@@ -400,7 +407,12 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
         let beta =
             evaluate(key, r#"{"context": {"targetingKey": "ann", "plan": "pro"}}"#).await?.json();
         let metadata = json!({"team": "web", "owner": "ann"});
-        let expected = json!({"key": "team/beta", "reason": "TARGETING_MATCH", "variant": "on", "value": true});
+        let expected = json!({
+            "key": "team/beta",
+            "reason": "TARGETING_MATCH",
+            "variant": "on",
+            "value": true,
+        });
         assert_eq!(
             (&beta["metadata"], &beta["value"], &beta["reason"]),
             (&metadata, &expected["value"], &expected["reason"])

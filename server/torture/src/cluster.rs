@@ -59,7 +59,7 @@ impl Cluster {
         Self::start_with(quorate, dir, NODES, &[None; NODES], START, &WITHOUT_RECIPES).await
     }
 
-    /// As [`Cluster::start`], with `count` nodes, a disk fault for each or none, `patience` as the
+    /// As [`Cluster::start`], with `count` nodes, a disk fault for each or none, `limit` as the
     /// time limit, and other settings.
     ///
     /// Errors: as [`Cluster::start`].
@@ -68,12 +68,13 @@ impl Cluster {
         dir: &Path,
         count: usize,
         faults: &[Option<Fault>],
-        patience: Duration,
+        limit: Duration,
         environment: &'static [(&'static str, &'static str)],
     ) -> Result<Self> {
         let mut ports = free_ports(4 * count)?.into_iter();
         let mut address =
             || format!("127.0.0.1:{}", ports.next().expect("as many ports as addresses"));
+
         let mut nodes = Vec::new();
         for (number, &fault) in (1..=count).zip(faults) {
             let data = dir.join(format!("node-{number}"));
@@ -98,16 +99,17 @@ impl Cluster {
                 process: None,
             });
         }
+
         let mut cluster = Self { quorate: quorate.to_path_buf(), nodes, environment };
         cluster.restart_killed()?;
-        cluster.init(patience).await?;
+        cluster.init(limit).await?;
         Ok(cluster)
     }
 
     /// Runs `cluster init`, again and again until all nodes listen.
-    async fn init(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
-        let wait = format!("{}s", patience.as_secs());
+    async fn init(&mut self, limit: Duration) -> Result<()> {
+        let deadline = Instant::now() + limit;
+        let wait = format!("{}s", limit.as_secs());
         loop {
             let mut init = Command::new(&self.quorate);
             init.args([
@@ -124,6 +126,7 @@ impl Cluster {
             if output.status.success() {
                 return Ok(());
             }
+
             self.check_alive()?;
             if Instant::now() > deadline {
                 bail!("`cluster init` failed: {}", String::from_utf8_lossy(&output.stderr).trim());
@@ -247,6 +250,7 @@ impl Cluster {
             serve
                 .env("QUORATE_LISTEN__HTTP", &node.http)
                 .env("QUORATE_LISTEN__ZOOKEEPER", &node.zookeeper);
+
             node.process = Some(
                 serve
                     .spawn()

@@ -32,10 +32,10 @@ use tokio::{
 use crate::cluster::{Cluster, NODES};
 
 /// Maximum time of each step on a working machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Duration of the writes before a fault, so that the cluster is in its normal state.
-const CALM: Duration = Duration::from_millis(1500);
+const WARM_UP: Duration = Duration::from_millis(1500);
 
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -75,22 +75,26 @@ pub async fn leader(
         let hosts: Vec<String> =
             (1..NODES).map(|step| host(&cluster, (leader + step) % NODES)).collect();
         let (stop, writer) = write(&format!("quorate://{}", hosts.join(","))).await?;
-        sleep(CALM).await;
+        sleep(WARM_UP).await;
+
         match fault {
             Fault::Killed => cluster.kill(leader)?,
             Fault::Silent => cluster.pause(leader)?,
         }
         let at = Instant::now();
+
         // Wait until the cluster accepts writes again, and a little longer.
         wait_for(async || Ok(other_leader(&cluster, leader).await))
             .await
             .context("no other node leads")?;
-        sleep(2 * CALM).await;
+        sleep(2 * WARM_UP).await;
+
         let _ = stop.send(true);
-        let acked = timeout(PATIENCE, writer).await.context("the client does not finish")???;
+        let acked = timeout(TIMEOUT, writer).await.context("the client does not finish")???;
         let gap = longest_gap(&acked, at).context("nothing was acknowledged after the fault")?;
         println!("   round {round}: {} ms, {} writes", gap.as_millis(), acked.len());
         gaps.push(gap);
+
         match fault {
             Fault::Killed => cluster.restart_killed()?,
             Fault::Silent => cluster.resume(leader)?,
@@ -101,8 +105,8 @@ pub async fn leader(
 
 /// Starts a cluster with default settings, including the standard recipes.
 pub(crate) async fn start(quorate: &Path, dir: &Path) -> Result<Cluster> {
-    let cluster = Cluster::start_with(quorate, dir, NODES, &[None; NODES], PATIENCE, &[]).await?;
-    Admin::new(&cluster.target())?.timeout(PATIENCE).standard_recipes().await?;
+    let cluster = Cluster::start_with(quorate, dir, NODES, &[None; NODES], TIMEOUT, &[]).await?;
+    Admin::new(&cluster.target())?.timeout(TIMEOUT).standard_recipes().await?;
     Ok(cluster)
 }
 
@@ -164,11 +168,13 @@ pub async fn large(
                 .await?,
         );
     }
+
     sleep(wait).await;
     let mut memory = Vec::new();
     for node in 0..NODES {
         memory.push(memory_of(cluster.pid(node).context("a node is not there")?)?);
     }
+
     let mut restarts = Vec::new();
     for round in 1..=rounds {
         let node = (wait_until_healthy(&cluster).await? + 1) % NODES;
@@ -178,7 +184,7 @@ pub async fn large(
         let target = cluster.endpoint(node);
         wait_for(async || {
             let Ok(client) =
-                Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&target).await
+                Client::builder().never_reopen().operation_timeout(TIMEOUT).connect(&target).await
             else {
                 return Ok(None);
             };
@@ -190,6 +196,7 @@ pub async fn large(
         println!("   round {round}: {} ms", begun.elapsed().as_millis());
         restarts.push(begun.elapsed());
     }
+
     wait_until_healthy(&cluster).await?;
     let snapshots = snapshots(&cluster)?;
     let term = term(&cluster).await?;
@@ -241,7 +248,7 @@ fn snapshots(cluster: &Cluster) -> Result<usize> {
 }
 
 async fn term(cluster: &Cluster) -> Result<u64> {
-    Ok(Admin::new(&cluster.target())?.timeout(PATIENCE).status().await?.term)
+    Ok(Admin::new(&cluster.target())?.timeout(TIMEOUT).status().await?.term)
 }
 
 /// Returns the median.
@@ -262,7 +269,7 @@ pub fn median(mut of: Vec<f64>) -> f64 {
 /// acknowledgement.
 async fn write(target: &str) -> Result<(watch::Sender<bool>, JoinHandle<Result<Vec<Instant>>>)> {
     let client =
-        Client::builder().never_reopen().operation_timeout(PATIENCE).connect(target).await?;
+        Client::builder().never_reopen().operation_timeout(TIMEOUT).connect(target).await?;
     client.ensure_path(PATH).await?;
     let (stop, stopped) = watch::channel(false);
     let writer = tokio::spawn(async move {
@@ -303,6 +310,7 @@ pub(crate) async fn wait_until_healthy(cluster: &Cluster) -> Result<usize> {
             {
                 return Ok(None);
             }
+
             let leader = status.members.iter().find(|member| member.id == status.leader);
             leaders.push(leader.and_then(|leader| {
                 (0..NODES).find(|at| host(cluster, *at) == leader.client_address)
@@ -325,13 +333,13 @@ async fn other_leader(cluster: &Cluster, old: usize) -> Option<()> {
 }
 
 async fn wait_for<T>(mut check: impl AsyncFnMut() -> Result<Option<T>>) -> Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = check().await? {
             return Ok(found);
         }
         if Instant::now() > deadline {
-            bail!("not within {} s", PATIENCE.as_secs());
+            bail!("not within {} s", TIMEOUT.as_secs());
         }
         sleep(PAUSE).await;
     }

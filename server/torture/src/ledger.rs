@@ -89,11 +89,13 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
             let stored = counter.share(tally.client);
             ensure!(
                 acknowledged == stored,
-                "client {} made {acknowledged} increments of counter {at}, the cluster holds {stored}",
+                "client {} made {acknowledged} increments of counter {at}, the cluster holds \
+                 {stored}",
                 tally.client
             );
         }
     }
+
     let mut seen: BTreeMap<(u32, u64), &str> = BTreeMap::new();
     for (path, client, number) in &found.created {
         if let Some(before) = seen.insert((*client, *number), path) {
@@ -108,15 +110,18 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
             Some(acknowledged) => {
                 ensure!(
                     acknowledged == path,
-                    "create {number} of client {client} was acknowledged as {acknowledged}, but is {path}"
+                    "create {number} of client {client} was acknowledged as {acknowledged}, but is \
+                     {path}"
                 )
             }
             None => ensure!(
                 tally.maybe.contains(number),
-                "{path} is create {number} of client {client}, which got the reply that it did not happen"
+                "{path} is create {number} of client {client}, which got the reply that it did not \
+                 happen"
             ),
         }
     }
+
     for tally in tallies {
         for (number, path) in &tally.created {
             ensure!(
@@ -175,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fair_ledger_passes_and_every_wrong_is_named() {
+    fn a_consistent_ledger_passes_and_every_violation_is_named() {
         assert_eq!(verdict(|_| {}), "fair");
         assert!(verdict(|found| found.counters[0].version = 4).contains("lost or applied twice"));
         let lost_increment = verdict(|found| {

@@ -161,6 +161,7 @@ async fn increment(
                 sleep(PAUSE).await;
                 continue;
             };
+
             let mut counter =
                 Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?;
             let mine = counter.share(tally.client);
@@ -171,8 +172,10 @@ async fn increment(
             }
             ensure!(
                 mine == expected,
-                "{path} shows {mine} increments of mine, {expected} took place: lost, doubled or stale"
+                "{path} shows {mine} increments of mine, {expected} took place: lost, doubled or \
+                 stale"
             );
+
             *counter.shares.entry(tally.client).or_default() += 1;
             match client.set(&path, counter.encode()).version(node.stat.version).await {
                 Ok(stat) => {
@@ -197,6 +200,7 @@ async fn increment(
                 }
             }
         }
+
         tally.increments[at] += 1;
         progress.acknowledged();
     }
@@ -208,6 +212,7 @@ async fn create(mut tally: Tally, client: &Client, progress: &Progress) -> Resul
     while progress.begin().await {
         number += 1;
         let data = format!("{} {number}", tally.client);
+
         loop {
             match client.create(format!("{CREATED}/n-"), data.clone()).sequential().await {
                 Ok(created) => {
@@ -239,6 +244,7 @@ pub(crate) async fn read_all(client: &Client) -> Result<Found> {
             .counters
             .push(Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?);
     }
+
     let mut children = client.children(CREATED).with_data().stream();
     while let Some(child) = children.next().await {
         let child = child?;

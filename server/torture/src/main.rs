@@ -50,7 +50,11 @@ struct Args {
     gap: Option<Gap>,
     /// Benchmark: create so many znodes; prints speed, memory, the evenness of later writes, and
     /// the restart time of a killed node, --rounds times.
-    #[arg(long, value_name = "COUNT", conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap"])]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap"]
+    )]
     large: Option<u64>,
     /// Benchmark: writes while a follower is down, compared with a cluster from which it was
     /// removed.
@@ -58,7 +62,11 @@ struct Args {
     absent: bool,
     /// Benchmark: an assignment with so many members that join within a second; then a tenth of
     /// them is killed.
-    #[arg(long, value_name = "COUNT", conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap", "large", "absent"])]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap", "large", "absent"]
+    )]
     members: Option<u32>,
     /// With --members: number of partitions, with three replicas each.
     #[arg(long, default_value_t = 10_000, requires = "members")]
@@ -82,7 +90,7 @@ enum Gap {
 }
 
 /// Pause after filling, so that snapshots are written and unused memory is freed.
-const REST: Duration = Duration::from_secs(60);
+const SETTLE_TIME: Duration = Duration::from_secs(60);
 
 fn print_durations(what: &str, of: Vec<Duration>) {
     let ms = |of: Option<Duration>| of.map_or(0, |of| of.as_millis());
@@ -99,7 +107,8 @@ fn print_durations(what: &str, of: Vec<Duration>) {
 
 fn print_load(what: &str, Load { rate, millis: [p50, p99, p999, most], failed }: Load) {
     println!(
-        "{what}: {rate:.0} ops/s, p50 {p50:.1} ms, p99 {p99:.1} ms, p999 {p999:.1} ms, at most {most:.1} ms, {failed} failed"
+        "{what}: {rate:.0} ops/s, p50 {p50:.1} ms, p99 {p99:.1} ms, p999 {p999:.1} ms, at most \
+         {most:.1} ms, {failed} failed"
     );
 }
 
@@ -112,6 +121,7 @@ fn measure(
     let dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+
     if let Some(gap) = gap {
         let (fault, what) = match gap {
             Gap::Killed => (gaps::Fault::Killed, "leader killed"),
@@ -119,6 +129,7 @@ fn measure(
         };
         print_durations(what, runtime.block_on(gaps::leader(quorate, dir.path(), fault, rounds))?);
     }
+
     if absent {
         let Cost { failed, removed, warnings } =
             runtime.block_on(absent::run(quorate, dir.path(), rounds, load))?;
@@ -128,14 +139,18 @@ fn measure(
         let failed = gaps::median(failed);
         let removed = gaps::median(removed);
         println!(
-            "writes with a failed follower: median {failed:.0}/s; with that follower removed: {removed:.0}/s"
+            "writes with a failed follower: median {failed:.0}/s; with that follower removed: \
+             {removed:.0}/s"
         );
         println!(
-            "median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings since"
+            "median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings \
+             since"
         );
     }
+
     if let Some(count) = large {
-        let seen = runtime.block_on(gaps::large(quorate, dir.path(), count, REST, load, rounds))?;
+        let seen =
+            runtime.block_on(gaps::large(quorate, dir.path(), count, SETTLE_TIME, load, rounds))?;
         for (tenth, load) in (1..).zip(&seen.filling) {
             print_load(&format!("creates, tenth {tenth} of {count}"), *load);
         }
@@ -143,7 +158,7 @@ fn measure(
             println!(
                 "node {node}: {} MB resident {} s after {count} creates, at most {} MB",
                 now / 1_000_000,
-                REST.as_secs(),
+                SETTLE_TIME.as_secs(),
                 most / 1_000_000
             );
         }
@@ -203,7 +218,8 @@ fn disk(run: impl AsyncFnOnce(&Path) -> Result<Seen>) -> Result<ExitCode> {
 fn show(report: &Report) {
     let Report { rounds, kills, acked, unknown, resolved } = report;
     println!(
-        "{rounds} rounds, {kills} kills, {acked} acked, {unknown} unknown, {resolved} resolved as happened"
+        "{rounds} rounds, {kills} kills, {acked} acked, {unknown} unknown, {resolved} resolved as \
+         happened"
     );
     println!("nothing acknowledged was lost, nothing was applied twice");
 }
@@ -224,6 +240,7 @@ fn main() -> Result<ExitCode> {
         partitions,
         load,
     } = Args::parse();
+
     if let Some(members) = members {
         return measure_members(&quorate, members, partitions, rounds).map(|()| ExitCode::SUCCESS);
     }
@@ -239,6 +256,7 @@ fn main() -> Result<ExitCode> {
     if let Some(nth) = fsync_error {
         return disk(async |dir| strace::run_error(&quorate, dir, nth).await);
     }
+
     let seed = seed.unwrap_or_else(|| {
         SystemTime::now()
             .duration_since(SystemTime::UNIX_EPOCH)
@@ -247,6 +265,7 @@ fn main() -> Result<ExitCode> {
     let mut dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
     println!("seed {seed}, {rounds} rounds, {clients} clients");
     let settings = Settings { quorate, dir: dir.path().to_path_buf(), rounds, clients, seed };
+
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let ran = if recipes {
@@ -256,6 +275,7 @@ fn main() -> Result<ExitCode> {
     } else {
         runtime.block_on(run(&settings)).map(|report| show(&report))
     };
+
     match ran {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(found) => {

@@ -30,7 +30,7 @@ use tokio::{
 
 use crate::{
     cluster::{Cluster, NODES},
-    gaps::{Load, PATIENCE, bench, host, start},
+    gaps::{Load, TIMEOUT, bench, host, start},
 };
 
 /// Name of the group, which has one resource.
@@ -43,7 +43,7 @@ const PROCESSES: u32 = 10;
 const WRITES: [&str; 7] = ["put", "--clients", "8", "--outstanding", "1", "--seconds", "10"];
 
 /// Time from the start of those writes to the kill.
-const CALM: Duration = Duration::from_secs(2);
+const WARM_UP: Duration = Duration::from_secs(2);
 
 /// The measurements.
 #[derive(Clone, Copy, Debug)]
@@ -70,27 +70,31 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
     let cluster = start(quorate, dir).await?;
     let client = Client::builder()
         .never_reopen()
-        .operation_timeout(PATIENCE)
+        .operation_timeout(TIMEOUT)
         .connect(&cluster.target())
         .await?;
+
     let group = client.assignment(GROUP);
     let settings =
         ResourceSettings { partitions: Some(partitions), replicas: Some(3), ..Default::default() };
     group.create(RESOURCE, &settings).await?;
     let mut table = group.table().await?;
+
     for node in 0..NODES {
         // The long timeout is needed because each node compiles the recipe first.
         let client = Client::builder()
             .never_reopen()
-            .operation_timeout(PATIENCE)
+            .operation_timeout(TIMEOUT)
             .connect(&cluster.endpoint(node))
             .await?;
         client.query("assignment", "groups", "{}").local().await?;
     }
+
     let mut processes = Vec::new();
     for process in 0..PROCESSES {
         processes.push(start_members(&cluster, process, members / PROCESSES).await?);
     }
+
     let begun = Instant::now();
     for process in &mut processes {
         process.stdin.as_mut().context("piped")?.write_all(b"join\n").await?;
@@ -106,7 +110,7 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
     let hosts: Vec<String> = (0..NODES).map(|node| host(&cluster, node)).collect();
     let calm = bench(quorate, &hosts, &WRITES).await?;
     let loss = async {
-        sleep(CALM).await;
+        sleep(WARM_UP).await;
         processes.remove(0).kill().await?;
         let left = (members - members / PROCESSES) as usize;
         wait_for(&mut table, |state| present(state) == left)
@@ -118,6 +122,7 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
         wait_for(&mut table, is_even).await.context("the load is not even")?;
         anyhow::Ok((owned, ended.elapsed()))
     };
+
     let (around, loss) = tokio::join!(bench(quorate, &hosts, &WRITES), loss);
     let (owned, even) = loss?;
     Ok(Settled { joined, shared, plans, owned, even, writes: [calm, around?] })
@@ -133,7 +138,7 @@ async fn start_members(cluster: &Cluster, process: u32, count: u32) -> Result<Ch
         command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
     let mut ready = String::new();
     let mut output = BufReader::new(child.stdout.take().context("piped")?);
-    timeout(PATIENCE, output.read_line(&mut ready))
+    timeout(TIMEOUT, output.read_line(&mut ready))
         .await
         .context("the members do not connect")??;
     ensure!(ready == "ready\n", "the members have ended: {ready:?}");
@@ -141,7 +146,7 @@ async fn start_members(cluster: &Cluster, process: u32, count: u32) -> Result<Ch
 }
 
 async fn wait_for(table: &mut Table, condition: impl FnMut(&TableState) -> bool) -> Result<()> {
-    let waited = timeout(PATIENCE, table.wait_for(condition)).await;
+    let waited = timeout(TIMEOUT, table.wait_for(condition)).await;
     Ok(waited.with_context(|| describe(&table.now()))??)
 }
 
@@ -156,7 +161,8 @@ fn describe(state: &TableState) -> String {
     let most = led.values().max();
     let first = moving.first();
     format!(
-        "{members} members, each leads {least:?} to {most:?}; {} partitions move, such as {first:?}",
+        "{members} members, each leads {least:?} to {most:?}; {} partitions move, such as \
+         {first:?}",
         moving.len()
     )
 }

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use crate::cluster::{Cluster, NODES, WITHOUT_RECIPES};
 
 /// Maximum time of a start on a busy machine, where every sync takes a third of a second longer.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 const VALUE: &str = "/torture-disk";
 
@@ -71,11 +71,11 @@ impl Fault {
 /// directory, where this program is, too. Otherwise the system's.
 fn program_of_strace() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
-    let brought = own
+    let installed = own
         .ancestors()
         .map(|folder| folder.join("tools/strace-1/bin/strace"))
         .find(|path| path.is_file());
-    brought.unwrap_or_else(|| "strace".into())
+    installed.unwrap_or_else(|| "strace".into())
 }
 
 /// Checks with a small program whether strace is installed and permitted.
@@ -87,7 +87,8 @@ pub fn usable() -> Result<()> {
     match tried.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() && output.stderr.is_empty() => Ok(()),
         Ok(output) => bail!(
-            "strace may not trace here: {}; allow ptrace (kernel.yama.ptrace_scope, the container's capability SYS_PTRACE)",
+            "strace may not trace here: {}; allow ptrace (kernel.yama.ptrace_scope, the \
+             container's capability SYS_PTRACE)",
             String::from_utf8_lossy(&output.stderr).trim()
         ),
         Err(error) => bail!("strace does not run: {error}; `cargo xtask tools` installs it"),
@@ -113,13 +114,15 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
     usable()?;
     let faults = [Some(Fault::Delay(delay)), Some(Fault::Delay(delay)), None];
     let cluster =
-        Cluster::start_with(quorate, dir, NODES, &faults, PATIENCE, &WITHOUT_RECIPES).await?;
+        Cluster::start_with(quorate, dir, NODES, &faults, TIMEOUT, &WITHOUT_RECIPES).await?;
+
     let builder = Client::builder()
         .never_reopen()
-        .operation_timeout(PATIENCE)
+        .operation_timeout(TIMEOUT)
         .timeout(Duration::from_secs(60));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
+
     let mut quickest = Duration::MAX;
     for number in 0..writes {
         let sent = Instant::now();
@@ -127,11 +130,13 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
         let took = sent.elapsed();
         ensure!(
             took >= delay,
-            "write {number} was acknowledged after {took:?}, and no majority can have synced it before {delay:?}"
+            "write {number} was acknowledged after {took:?}, and no majority can have synced it \
+             before {delay:?}"
         );
         quickest = quickest.min(took);
     }
     client.close().await;
+
     let injected = count(&cluster.seen(0), faults[0])? + count(&cluster.seen(1), faults[1])?;
     ensure!(
         injected >= writes as usize,
@@ -150,12 +155,14 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
         nth >= 20,
         "--fsync-error {nth}: 20 at least, since a node syncs some times before it takes a write"
     );
+
     let fault = Fault::Error(nth);
     let mut cluster =
-        Cluster::start_with(quorate, dir, 1, &[Some(fault)], PATIENCE, &WITHOUT_RECIPES).await?;
+        Cluster::start_with(quorate, dir, 1, &[Some(fault)], TIMEOUT, &WITHOUT_RECIPES).await?;
     let builder = Client::builder().never_reopen().operation_timeout(Duration::from_secs(5));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
+
     let mut acked = 0;
     let mut sent = 0;
     let mut quickest = Duration::MAX;
@@ -166,7 +173,7 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
         // Each write needs a sync of its own, so there can't be more of them.
         ensure!(
             sent <= 2 * nth,
-            "{acked} of {sent} writes were acknowledged, and the node goes on after sync {nth}"
+            "{acked} of {sent} writes were acknowledged, and the node continues after sync {nth}"
         );
         sent += 1;
         let begun = Instant::now();
@@ -182,11 +189,12 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
                     }
                 }
             };
-            break timeout(PATIENCE, end)
+            break timeout(TIMEOUT, end)
                 .await
-                .context("a write failed, but the node goes on")??;
+                .context("a write failed, but the node continues")??;
         }
     };
+
     drop(client);
     ensure!(!status.success(), "the node exited without an error: {status}");
     let injected = count(&cluster.seen(0), Some(fault))?;
@@ -196,11 +204,12 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
         (acked as usize) < synced,
         "{acked} writes were acknowledged with {synced} successful syncs before the failure"
     );
+
     cluster.clear_faults();
     cluster.restart_killed()?;
     let client = Client::builder()
         .never_reopen()
-        .operation_timeout(PATIENCE)
+        .operation_timeout(TIMEOUT)
         .connect(&cluster.target())
         .await
         .context("cannot connect")?;

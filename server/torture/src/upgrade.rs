@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Maximum time for a step: a node that starts compiles the installed recipes.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Number of writing clients.
 const CLIENTS: u32 = 4;
@@ -59,12 +59,13 @@ pub async fn run(
     mut check: impl AsyncFnMut(&Cluster, usize) -> Result<()>,
 ) -> Result<()> {
     let mut cluster =
-        Cluster::start_with(&settings.old, &settings.dir, NODES, &[None; NODES], PATIENCE, &[])
+        Cluster::start_with(&settings.old, &settings.dir, NODES, &[None; NODES], TIMEOUT, &[])
             .await?;
-    let admin = Admin::new(&cluster.target())?.timeout(PATIENCE);
+    let admin = Admin::new(&cluster.target())?.timeout(TIMEOUT);
     admin.standard_recipes().await?;
     let old_level = admin.status().await?.feature_level;
     load::prepare(&Client::connect(&cluster.target()).await?).await?;
+
     let progress = Arc::new(Progress::default());
     let mut tasks = JoinSet::new();
     for id in 0..CLIENTS {
@@ -72,6 +73,7 @@ pub async fn run(
         let client = client.connect_lazy(&cluster.target())?;
         tasks.spawn(load::run(id, client, progress.clone(), Random::new(u64::from(id + 1))));
     }
+
     check(&cluster, 0).await?;
     for (node, binary) in
         [(0, &settings.new), (0, &settings.old), (0, &settings.new), (1, &settings.new)]
@@ -80,19 +82,23 @@ pub async fn run(
         write(&progress).await?;
         check(&cluster, if binary == &settings.new { node + 1 } else { 0 }).await?;
     }
+
     replace(&mut cluster, 2, &settings.new).await?;
     wait_for_level(&admin, old_level + 1).await?;
     write(&progress).await?;
     check(&cluster, NODES).await?;
+
     refuses_old_version(&mut cluster, settings).await?;
     write(&progress).await?;
+
     progress.stop();
     let mut tallies = Vec::new();
     while let Some(done) =
-        timeout(PATIENCE, tasks.join_next()).await.context("the clients don't end")?
+        timeout(TIMEOUT, tasks.join_next()).await.context("the clients don't end")?
     {
         tallies.push(done??);
     }
+
     for node in 0..NODES {
         let found = load::read_all(&Client::connect(&cluster.endpoint(node)).await?).await?;
         ledger::check(&tallies, &found).with_context(|| format!("node {}", node + 1))?;
@@ -110,7 +116,8 @@ async fn replace(cluster: &mut Cluster, node: usize, binary: &Path) -> Result<()
     stop(cluster, node).await.with_context(step)?;
     cluster.set_binary(node, binary);
     cluster.restart_killed()?;
-    let deadline = Instant::now() + PATIENCE;
+
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         cluster.check_alive().with_context(step)?;
         // A linearizable read needs a leader, and the node must have caught up with it.
@@ -130,7 +137,7 @@ async fn replace(cluster: &mut Cluster, node: usize, binary: &Path) -> Result<()
 
 async fn stop(cluster: &mut Cluster, node: usize) -> Result<()> {
     cluster.drain(node)?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(status) = cluster.ended(node)? {
             // The released version ends with the signal itself.
@@ -144,11 +151,11 @@ async fn stop(cluster: &mut Cluster, node: usize) -> Result<()> {
 }
 
 async fn write(progress: &Progress) -> Result<()> {
-    timeout(PATIENCE, progress.reach(WRITES)).await.context("the clients can't write")
+    timeout(TIMEOUT, progress.reach(WRITES)).await.context("the clients can't write")
 }
 
 async fn wait_for_level(admin: &Admin, level: u32) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if admin.status().await.is_ok_and(|status| status.feature_level >= level) {
             return Ok(());
@@ -164,7 +171,7 @@ async fn refuses_old_version(cluster: &mut Cluster, settings: &Settings) -> Resu
     stop(cluster, 0).await?;
     cluster.set_binary(0, &settings.old);
     cluster.restart_killed()?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let status = loop {
         if let Some(status) = cluster.ended(0)? {
             break status;

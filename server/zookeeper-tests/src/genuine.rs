@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::tools::Tools;
 
 /// Maximum time for a start: Java needs seconds on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The digest of `super:secret`, as the setting needs it.
 pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -45,11 +45,18 @@ impl Genuine {
         std::fs::write(
             &config,
             format!(
-                "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n\
-                 4lw.commands.whitelist=*\nextendedTypesEnabled=true\n{extra}",
+                "dataDir={}\n\
+                 clientPort={port}\n\
+                 clientPortAddress=127.0.0.1\n\
+                 maxClientCnxns=0\n\
+                 admin.enableServer=false\n\
+                 4lw.commands.whitelist=*\n\
+                 extendedTypesEnabled=true\n\
+                 {extra}",
                 data.display()
             ),
         )?;
+
         let log = std::fs::File::create(home.path().join("log"))?;
         let mut java = tools.java(None);
         java.args(["-Dzookeeper.forceSync=no", "-Dznode.container.checkIntervalMs=500"]);
@@ -58,7 +65,8 @@ impl Genuine {
         java.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = java.spawn().context("cannot start java")?;
         let mut server = Self { child, address, home };
-        let deadline = Instant::now() + PATIENCE;
+
+        let deadline = Instant::now() + TIMEOUT;
         // While it starts, it may never answer a request: hence the short timeout of each.
         while !request(address, "srvr", Duration::from_secs(2))
             .is_ok_and(|answer| answer.starts_with("Zookeeper version"))
@@ -88,7 +96,7 @@ impl Genuine {
 impl Drop for Genuine {
     fn drop(&mut self) {
         if let Ok(Some(ended)) = self.child.try_wait() {
-            eprintln!("genuine ZooKeeper fell ({ended}); its log:\n{}", self.log());
+            eprintln!("genuine ZooKeeper has exited ({ended}); its log:\n{}", self.log());
         }
         // It has no data to lose, and may have exited by itself.
         let _ = self.child.kill();
@@ -100,12 +108,12 @@ impl Drop for Genuine {
 ///
 /// Errors: no connection, or no end of the answer within 60 s.
 pub fn four_letters(address: SocketAddr, word: &str) -> std::io::Result<String> {
-    request(address, word, PATIENCE)
+    request(address, word, TIMEOUT)
 }
 
-fn request(address: SocketAddr, word: &str, patience: Duration) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, patience)?;
-    stream.set_read_timeout(Some(patience))?;
+fn request(address: SocketAddr, word: &str, timeout: Duration) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(word.as_bytes())?;
     // ZooKeeper does not need this, but some servers read to the end before they answer.
     let _ = stream.shutdown(Shutdown::Write);

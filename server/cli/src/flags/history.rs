@@ -151,14 +151,14 @@ impl Set {
                 self.client.exists(path).await?;
             }
         }
+
         let [document, schema, versions] =
             <[_; 3]>::try_from(answers).map_err(|_| other_answer())?;
-        let (mut entries, more) = match present(versions)? {
+        let (mut entries, mut more) = match present(versions)? {
             Some(Answer::Children { entries, more, .. }) => (entries, more),
             None => (Vec::new(), false),
             Some(_) => return Err(other_answer()),
         };
-        let mut more = more;
         while more {
             let after = entries.last().map(|entry| entry.name.clone()).unwrap_or_default();
             let call = self
@@ -171,6 +171,7 @@ impl Set {
             more = page.more;
             entries.extend(page.entries);
         }
+
         let versions = entries.iter().map(|entry| self.version(entry)).collect::<Outcome<_>>()?;
         Ok(State { document: node(document)?, schema: node(schema)?, versions })
     }
@@ -228,6 +229,7 @@ impl Set {
         if state.versions.is_empty() {
             self.create_history().await?;
         }
+
         let mut added = Vec::new();
         if let Some(node) = state.unrecorded_document() {
             let record = Record {
@@ -252,6 +254,7 @@ impl Set {
             Some(_) => step::set(self.path(), document.clone()),
             None => step::create(self.path(), document.clone()),
         });
+
         let mut number = state.newest().map_or(0, |newest| newest.number);
         for record in &added {
             number += 1;
@@ -261,12 +264,14 @@ impl Set {
             txn = txn.when(Compare::Exists(self.document_path(&record.sha256)));
             txn = txn.then(step::create(self.version_path(number), json));
         }
+
         let excess = (state.versions.len() + added.len()).saturating_sub(keep);
         let (removed, remaining) =
             state.versions.split_at(excess.min(state.versions.len()).min(REMOVED_AT_ONCE));
         for version in removed {
             txn = txn.then(step::delete(self.version_path(version.number)));
         }
+
         let done = txn.commit().await?;
         if !done.succeeded {
             return Ok(Commit::Outdated);
@@ -287,6 +292,7 @@ impl Set {
             ["", "/documents", "/versions"]
                 .map(|part| step::create_if_absent(self.history(part), ""))
         };
+
         match self.client.multi(folders().into()).await {
             // Only the first set of a cluster gets here, so other publishers need no grant for the
             // parents.
@@ -295,8 +301,8 @@ impl Set {
                     Code::NoAuth => Failure::new(
                         Exit::Denied,
                         format!(
-                            "the first flag set of a cluster needs {HISTORY}, which doesn't exist yet; ask an administrator for \
-                             `quorate create {HISTORY} --parents`"
+                            "the first flag set of a cluster needs {HISTORY}, which doesn't exist \
+                             yet; ask an administrator for `quorate create {HISTORY} --parents`"
                         ),
                     ),
                     _ => error.into(),
@@ -335,6 +341,7 @@ impl Set {
             .take(REMOVED_AT_ONCE)
             .map(|name| step::delete(self.document_path(name)))
             .collect();
+
         if unused.is_empty() {
             return Ok(());
         }
@@ -345,7 +352,7 @@ impl Set {
 
 /// Returns the hash under which a document is stored.
 pub(super) fn sha256(document: &[u8]) -> String {
-    Sha256::digest(document).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(document))
 }
 
 /// Converts an answer for a znode that may not exist.

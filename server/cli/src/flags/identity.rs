@@ -51,6 +51,7 @@ pub(super) async fn explained<T>(
     let (Ok(admin), Ok(target)) = (access::admin(globals), context::target(globals)) else {
         return Err(failure);
     };
+
     let namespace = target.namespace.trim_end_matches('/');
     let mut missing = Vec::new();
     for path in [set.path(), set.history("")] {
@@ -64,15 +65,18 @@ pub(super) async fn explained<T>(
             }
         }
     }
+
     if missing.is_empty() {
         return Err(failure);
     }
+
     let grants: Vec<String> = missing.iter().map(Grant::to_string).collect();
     let grants = format!("these grants for {}: {}", set.name, grants.join(", "));
     let Grant { permission, path } = &missing[0];
     let text = match proven_identities(&set.client).await.unwrap_or_default().last() {
-        Some(who) => format!(
-            "{who} needs {grants}. An administrator can add them, for example with `quorate access grant {who} {permission} {path}`"
+        Some(identity) => format!(
+            "{identity} needs {grants}. An administrator can add them, for example with `quorate \
+             access grant {identity} {permission} {path}`"
         ),
         None => format!("this needs {grants}. Connect with a token or a certificate that has them"),
     };

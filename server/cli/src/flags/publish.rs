@@ -16,8 +16,8 @@ use super::{
 use crate::{
     Globals, connect,
     exit::{Exit, Failure, Outcome},
+    large_files,
     output::Output,
-    parts,
 };
 
 /// How often `set` starts again if the schema was changed or a document was removed at the same
@@ -66,6 +66,7 @@ async fn publish_with(
     {
         return Err(newer_version_error(name, Some(expected), &state));
     }
+
     let (document, message, rollback_to) = match source {
         Source::File(document) => (document, entry.message, None),
         Source::Version(_) if !state.exists() => return Err(unknown_set(set).await),
@@ -81,6 +82,7 @@ async fn publish_with(
             (document, message, Some(number))
         }
     };
+
     let current = state.document.as_ref().map(|node| node.bytes());
     if current == Some(&document) {
         if output.is_json() {
@@ -88,10 +90,12 @@ async fn publish_with(
         }
         return output.line(&format!("{name} has this document already; nothing was written"));
     }
+
     let changed = changed_flags(current.unwrap_or_default(), &document);
     let who = Some(current_identity(&set.client).await?);
     let record =
         Record { who, message, sha256: history::sha256(&document), rollback_to, changed_ms: None };
+
     for attempt in 0..ATTEMPTS {
         if state.written_at() != read_at {
             return Err(newer_version_error(name, read_version, &state));
@@ -102,7 +106,12 @@ async fn publish_with(
         }
         match set.publish(&state, &document, record.clone(), entry.keep as usize).await? {
             Commit::Done(version) if output.is_json() => {
-                let result = json!({"set": name, "version": version, "published": true, "changed_flags": changed});
+                let result = json!({
+                    "set": name,
+                    "version": version,
+                    "published": true,
+                    "changed_flags": changed,
+                });
                 return output.show(&result);
             }
             Commit::Done(version) => {
@@ -111,8 +120,10 @@ async fn publish_with(
             Commit::Outdated => state = set.state().await?,
         }
     }
+
     let text = format!(
-        "{name} was not changed: its schema or its history changed {ATTEMPTS} times meanwhile; try again"
+        "{name} was not changed: its schema or its history changed {ATTEMPTS} times meanwhile; try \
+         again"
     );
     Err(Failure::new(Exit::Conflict, text))
 }
@@ -129,6 +140,7 @@ fn newer_version_error(name: &str, version: Option<u32>, now: &State) -> Failure
         }
         _ => "it was changed without `quorate flags`".into(),
     };
+
     let look = match version {
         Some(version) if now.versions.iter().any(|stored| stored.number == version) => {
             format!("diff {name} {version}")
@@ -136,8 +148,8 @@ fn newer_version_error(name: &str, version: Option<u32>, now: &State) -> Failure
         _ => format!("log {name}"),
     };
     let text = format!(
-        "another client changed {name} before you: {what}. Nothing was written. See the change with `quorate flags {look}`, add it \
-         to your file if needed, and publish again"
+        "another client changed {name} before you: {what}. Nothing was written. See the change \
+         with `quorate flags {look}`, add it to your file if needed, and publish again"
     );
     Failure::new(Exit::Conflict, text)
 }
@@ -146,9 +158,11 @@ fn check_schema(name: &str, state: &State, document: &[u8]) -> Outcome {
     let Some(stored) = &state.schema else { return Ok(()) };
     let schema = schema::read(stored.bytes()).map_err(|why| {
         Failure::failed(format!(
-            "the schema of {name} can't be used: {why}; replace it with `quorate flags schema {name} FILE`"
+            "the schema of {name} can't be used: {why}; replace it with `quorate flags schema \
+             {name} FILE`"
         ))
     })?;
+
     let document =
         serde_json::from_slice(document).map_err(|error| Failure::usage(error.to_string()))?;
     match schema::problems(&schema, &document) {
@@ -185,6 +199,7 @@ pub(super) async fn schema(
         let stored = state.schema.ok_or_else(|| no_schema(&set.name))?;
         return print_document(output, stored.bytes());
     };
+
     let set = Set { client: connect::writer(globals).await?, name };
     let done = change_schema(output, &set, change).await;
     let done = explained(globals, &set, &[Permission::Read, Permission::Write], done).await;
@@ -201,8 +216,10 @@ async fn change_schema(output: Output, set: &Set, schema: Option<Bytes>) -> Outc
             done => Ok(done?),
         };
     };
+
     set.create_history().await?;
-    parts::put(&set.client, &path, schema).await?;
+    large_files::put(&set.client, &path, schema).await?;
+
     let state = set.state().await?;
     if let Some(document) = &state.document
         && let Err(failure) = check_schema(name, &state, document.bytes())

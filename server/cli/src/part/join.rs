@@ -22,7 +22,7 @@ use super::{
     Target,
     member::MemberSettings,
     operate,
-    process::{Certainty, Process, Started},
+    process::{MembershipLease, Process, Started},
     worker::{Confirm, Exchange},
 };
 use crate::{
@@ -95,12 +95,14 @@ struct Joined {
 pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
     let Join { target, id, meta, grace, takeover, confirm, drain, ttl, command } = args;
     let mut signals = Signals::install()?;
+
     let client = async {
         let builder =
             connect::builder(globals, globals.timeout().max(TIMEOUT_DEFAULT))?.timeout(ttl);
         Ok(builder.connect(&context::endpoints(globals)?).await?)
     };
     let client: Client = unless_stopped(&mut signals, client).await?;
+
     let assignment = target.group(&client);
     let joining = async {
         let mut joining = assignment.member(&id);
@@ -119,6 +121,7 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
         membership.table().refresh().await?;
         Ok(membership)
     };
+
     let membership = match unless_stopped(&mut signals, joining).await {
         Ok(membership) => membership,
         Err(failure) => {
@@ -126,6 +129,7 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
             return Err(failure);
         }
     };
+
     let text = format!("{id} joined {}  token {}", assignment.group(), membership.guard().token());
     globals.output().remark(&text);
     let stays = grace.is_some();
@@ -160,10 +164,11 @@ impl Joined {
     /// `Confirm::Worker`, it reads confirmations from standard input.
     async fn print_orders(mut self, confirm: Confirm) -> Outcome<u8> {
         let lines = (confirm == Confirm::Worker).then(tokio::io::stdin);
-        let through: Option<tokio::io::Sink> = None;
+        let passthrough: Option<tokio::io::Sink> = None;
         let output = self.globals.output();
-        let mut exchange = Exchange::new(output, confirm, tokio::io::stdout(), lines, through);
+        let mut exchange = Exchange::new(output, confirm, tokio::io::stdout(), lines, passthrough);
         output.remark("It is a member until this is interrupted (Ctrl-C).");
+
         let assignment = self.assignment.clone();
         let id = self.membership.id().to_owned();
         let mut stop_requested = false;
@@ -187,6 +192,7 @@ impl Joined {
                 }
             }
         }
+
         let loss = self.membership.guard().loss();
         self.end().await;
         match loss {
@@ -199,7 +205,7 @@ impl Joined {
     async fn run(mut self, command: &[OsString], confirm: Confirm) -> Outcome<u8> {
         let output = self.globals.output();
         let client = self.client.clone();
-        let mut certainty = Certainty { client: &client, loss: None };
+        let mut lease = MembershipLease { client: &client, loss: None };
         let token = self.membership.guard().token().to_string();
         let assignment = self.assignment.clone();
         let id = self.membership.id().to_owned();
@@ -208,8 +214,9 @@ impl Joined {
             ("QUORATE_GROUP", assignment.group().to_owned()),
             ("QUORATE_MEMBER", id.clone()),
         ];
+
         let (mut process, orders, lines) =
-            match Process::start(output, command, &variables, &certainty).await {
+            match Process::start(output, command, &variables, &lease).await {
                 Ok(Started::Running(process, orders, lines)) => (process, orders, lines),
                 Ok(Started::Exited(code)) => {
                     self.end().await;
@@ -220,6 +227,7 @@ impl Joined {
                     return Err(failure);
                 }
             };
+
         let mut exchange =
             Exchange::new(output, confirm, orders, Some(lines), Some(tokio::io::stdout()));
         let lost = self.membership.guard().ended();
@@ -235,17 +243,19 @@ impl Joined {
             loop {
                 tokio::select! {
                     code = process.wait() => match code {
-                        Ok(None) => process.look(&certainty).await,
+                        Ok(None) => process.check_lease(&lease).await,
                         Ok(Some(code)) => break Ok(code),
                         Err(failure) => break Err(failure),
                     },
-                    loss = &mut lost, if certainty.loss.is_none() => {
-                        certainty.loss = Some(loss.unwrap_or(Loss::Session));
+                    loss = &mut lost, if lease.loss.is_none() => {
+                        lease.loss = Some(loss.unwrap_or(Loss::Session));
                     }
                     signal = self.signals.next() => match is_stopping(signal) {
                         true if self.drain && !std::mem::replace(&mut stop_requested, true) => {
                             let next = "a second signal stops the worker at once";
-                            output.remark(&format!("quorate: {id} gives its partitions to others; {next}"));
+                            output.remark(&format!(
+                                "quorate: {id} gives its partitions to others; {next}"
+                            ));
                             draining = Some(Box::pin(drained(&assignment, &id)));
                         }
                         _ => process.send(signal),
@@ -254,7 +264,9 @@ impl Joined {
                         draining = None;
                         match done {
                             Ok(()) => self.stays = false,
-                            Err(why) => output.remark(&format!("quorate: {id} is not drained: {why}")),
+                            Err(why) => {
+                                output.remark(&format!("quorate: {id} is not drained: {why}"));
+                            }
                         }
                         process.send(rustix::process::Signal::TERM);
                     }
@@ -262,6 +274,7 @@ impl Joined {
                 }
             }
         };
+
         self.end().await;
         exchange.finish().await;
         code

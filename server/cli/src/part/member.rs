@@ -42,6 +42,7 @@ impl FromStr for MemberSettings {
             }
             return Ok(settings);
         }
+
         let mut fields: Vec<(&str, String)> = Vec::new();
         for piece in text.split(',').filter(|piece| !piece.is_empty()) {
             match (piece.split_once('='), fields.last_mut()) {
@@ -55,6 +56,7 @@ impl FromStr for MemberSettings {
                 }
             }
         }
+
         for (key, value) in fields {
             settings.set(key, value.into())?;
         }
@@ -108,6 +110,7 @@ impl MemberSettings {
         if let Some(rack) = rack {
             joining = joining.rack(&rack);
         }
+
         if let Some(capacity) = capacity {
             joining = joining.capacity(capacity);
         }
@@ -117,6 +120,7 @@ impl MemberSettings {
         if !limits.is_empty() {
             joining = joining.limits(&limits);
         }
+
         if !tags.is_empty() {
             joining = joining.tags(tags);
         }
@@ -138,24 +142,28 @@ impl MemberSettings {
             capacity: [u64::MAX; DIMENSIONS_MAX],
             ..Seat::default()
         };
+
         for (place, zone) in seat.zones.iter_mut().zip([&self.region, &self.zone, &self.rack]) {
             if let Some(zone) = zone {
                 *place = u16::try_from(index_or_insert(&mut group.zones, zone) + 1)
                     .map_err(|_| "too many zones")?;
             }
         }
+
         for tag in &self.tags {
             let bit = 1_u64.checked_shl(
                 u32::try_from(index_or_insert(&mut group.tags, tag)).unwrap_or(u32::MAX),
             );
             seat.tags |= bit.ok_or("a group has 64 tags at most")?;
         }
+
         for (dimension, limit) in &self.limits {
             let place = seat.capacity.get_mut(index_or_insert(&mut group.dimensions, dimension));
             *place.ok_or_else(|| {
                 format!("a group has {DIMENSIONS_MAX} dimensions at most, load included")
             })? = *limit;
         }
+
         Ok(seat)
     }
 }
@@ -215,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn supposed_members_use_the_names_of_the_group() {
+    fn assumed_members_use_the_names_of_the_group() {
         let mut group = Group { zones: vec!["a".into(), "b".into()], ..Group::default() };
         let settings: MemberSettings =
             "zone=b,rack=r9,tags=ssd,max=7".parse().expect("well-formed");

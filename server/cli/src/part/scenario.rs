@@ -1,4 +1,5 @@
-//! [`Scenario`]: the members, resources and events that `part simulate` reads, and the group that they describe.
+//! [`Scenario`]: the members, resources and events that `part simulate` reads, and the group that
+//! they describe.
 //!
 //! Errors name the line and the field. Not here: the simulation (`core/planner`), and its output
 //! (`simulate.rs`).
@@ -121,7 +122,7 @@ pub(super) enum EventText {
 
 /// The simulated group, with the names of its members and resources.
 #[derive(Debug, Default)]
-pub(super) struct Stage {
+pub(super) struct SimulatedGroup {
     pub(super) problem: Problem,
     /// Numbers of the members by id, including lost members.
     members: BTreeMap<String, u16>,
@@ -134,35 +135,38 @@ pub(super) type Events = Vec<(Range<usize>, EventText)>;
 /// Parses a scenario.
 ///
 /// Errors: line, field, and what is wrong with it.
-pub(super) fn read(text: &str) -> Result<(Stage, Events), String> {
+pub(super) fn read(text: &str) -> Result<(SimulatedGroup, Events), String> {
     let scenario: Scenario = toml::from_str(text).map_err(|error| {
         let why = error.to_string().trim_end().to_owned();
         let is_event = why.contains("[[events]]") && why.contains("exactly 1");
         if is_event { format!("{why}: an event has one key, such as lose = \"w1\"") } else { why }
     })?;
+
     if scenario.resources.is_empty() || scenario.members.is_empty() {
         let what = if scenario.members.is_empty() { "[[members]]" } else { "[[resources]]" };
         return Err(format!(
             "there is no {what}: a scenario has members and resources, and then events"
         ));
     }
-    let mut stage = Stage::default();
-    stage.names.dimensions.push("load".into());
-    stage.problem.moves_max = scenario.moves_max;
+
+    let mut simulated = SimulatedGroup::default();
+    simulated.names.dimensions.push("load".into());
+    simulated.problem.moves_max = scenario.moves_max;
     for resource in scenario.resources {
         let at = resource.span();
         let resource =
-            stage.resource(resource.into_inner()).map_err(|why| at_line(text, &at, &why))?;
-        stage.problem.resources.push(resource);
+            simulated.resource(resource.into_inner()).map_err(|why| at_line(text, &at, &why))?;
+        simulated.problem.resources.push(resource);
     }
     for members in scenario.members {
         let at = members.span();
         let members =
-            stage.members(members.into_inner()).map_err(|why| at_line(text, &at, &why))?;
-        stage.problem.members.extend(members);
+            simulated.members(members.into_inner()).map_err(|why| at_line(text, &at, &why))?;
+        simulated.problem.members.extend(members);
     }
+
     Ok((
-        stage,
+        simulated,
         scenario.events.into_iter().map(|event| (event.span(), event.into_inner())).collect(),
     ))
 }
@@ -193,7 +197,7 @@ impl EventText {
     }
 }
 
-impl Stage {
+impl SimulatedGroup {
     /// Converts an event for the planner, based on the current state of the group.
     ///
     /// Errors: the event names something that doesn't exist.
@@ -237,6 +241,7 @@ impl Stage {
         let name = |number: u16| {
             self.names.zones.get(usize::from(number).wrapping_sub(1)).map_or("", String::as_str)
         };
+
         let mut found: Vec<Vec<u16>> = Vec::new();
         let mut known: Vec<String> = Vec::new();
         for member in &self.problem.members {
@@ -255,6 +260,7 @@ impl Stage {
                 }
             }
         }
+
         match &found[..] {
             [zone] => Ok(zone.clone()),
             [] if known.is_empty() => {
@@ -280,10 +286,12 @@ impl Stage {
             ..MemberSettings::default()
         };
         let seat = settings.seat(&mut self.names)?;
+
         let ids = match count {
             None => vec![id],
             Some(count) => (1..=count).map(|number| format!("{id}{number}")).collect(),
         };
+
         let mut members = Vec::with_capacity(ids.len());
         for id in ids {
             if self.members.contains_key(&id) {
@@ -332,6 +340,7 @@ impl Stage {
         if self.names.resources.contains(&text.name) {
             return Err(format!("name: there is a resource `{}` already", text.name));
         }
+
         self.names.resources.push(text.name);
         let mut bits = |tags: Vec<String>| {
             let bit = |tag: String| {
@@ -344,6 +353,7 @@ impl Stage {
                 .try_fold(0, |bits, bit| Some(bits | bit?))
                 .ok_or("tags: a group has 64 at most")
         };
+
         Ok(Resource {
             tags: bits(text.tags)?,
             near: bits(text.near)?,
@@ -375,7 +385,8 @@ impl Stage {
 mod tests {
     use super::*;
 
-    const GOOD: &str = "[[resources]]\nname = \"orders\"\npartitions = 6\n\n[[members]]\nid = \"a\"\ncount = 2\nzone = \"z\"\n";
+    const GOOD: &str = "[[resources]]\nname = \"orders\"\npartitions = 6\n\n[[members]]\nid = \
+                        \"a\"\ncount = 2\nzone = \"z\"\n";
 
     #[test]
     fn what_is_wrong_is_named_with_its_line() {
@@ -402,21 +413,23 @@ mod tests {
 
     #[test]
     fn events_name_members_and_zones_that_are_there() {
-        let (mut stage, _) = read(GOOD).expect("good");
-        assert_eq!(stage.events(EventText::Lose("a2".into())), Ok(vec![Event::Loss(2)]));
+        let (mut simulated, _) = read(GOOD).expect("good");
+        assert_eq!(simulated.events(EventText::Lose("a2".into())), Ok(vec![Event::Loss(2)]));
         assert_eq!(
-            stage.events(EventText::LoseZone("z".into())),
+            simulated.events(EventText::LoseZone("z".into())),
             Ok(vec![Event::ZoneLoss(vec![0, 1])])
         );
         assert!(
-            stage
+            simulated
                 .events(EventText::LoseZone("y".into()))
                 .expect_err("none")
                 .contains("there are z")
         );
-        assert!(stage.events(EventText::Drain("b".into())).expect_err("none").contains("a1, a2"));
+        assert!(
+            simulated.events(EventText::Drain("b".into())).expect_err("none").contains("a1, a2")
+        );
         assert_eq!(
-            stage.events(EventText::Restart("all".into())),
+            simulated.events(EventText::Restart("all".into())),
             Ok(vec![Event::Restart(1), Event::Restart(2)])
         );
     }

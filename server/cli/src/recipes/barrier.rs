@@ -10,9 +10,7 @@ use quorate_client::{
 };
 use tokio::time::Instant;
 
-use super::{
-    Instance, Session, Signals, child, names, run_while_held, time_left, unless_interrupted, waited,
-};
+use super::{Instance, Session, Signals, names, time_left, unless_interrupted, waited};
 use crate::{Globals, connect, exit::Outcome};
 
 /// Commands of `barrier`.
@@ -150,6 +148,7 @@ pub enum LatchCommands {
 /// latch isn't at 0; NotFound; Failed if the time is over.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
+
     match command {
         Commands::Wait { key, parties, session } => {
             wait(globals, &key, &session, async |barrier| barrier.wait(parties).await).await
@@ -161,17 +160,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             wait(globals, &key, &session, async |barrier| barrier.wait_for_latch().await).await
         }
         Commands::Run { key, parties, session, command } => {
-            let since = Instant::now();
-            let mut signals = Signals::install()?;
-            let client = session.connect(globals, &mut signals).await?;
-            let barrier = limited(
-                client.barrier(&key).on(session.name("barrier")),
-                time_left(globals, since),
-            );
-            let enter = async { waited(barrier.enter(parties).await, globals, &key, NEXT) };
-            let guard = unless_interrupted(&client, &mut signals, enter).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
-                .await
+            let request = async |client: &Client, time_left: Option<Duration>| {
+                let barrier = limited(client.barrier(&key).on(session.name("barrier")), time_left);
+                waited(barrier.enter(parties).await, globals, &key, NEXT)
+            };
+
+            session.acquire(globals, request).await?.run(globals, &key, &command).await
         }
         Commands::Close { key, instance } => {
             write(globals, &key, &instance, async |barrier| barrier.close(false).await).await
@@ -204,9 +198,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Show { key, instance } => {
             let client = connect::reader(globals).await?;
             let state = client.barrier(&key).on(instance.name("barrier")).state().await?;
-            let meeting = state
+            let rendezvous = state
                 .rendez_vous
-                .map(|meeting| json!({"waiting": meeting.waiting, "parties": meeting.parties}));
+                .map(|state| json!({"waiting": state.waiting, "parties": state.parties}));
             let double = state.double.map(|double| {
                 json!({
                     "entering": double.entering,
@@ -215,7 +209,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     "parties": double.parties,
                 })
             });
-            output.show(&json!({"rendez_vous": meeting, "double": double, "gate": state.gate, "latch": state.latch}))
+            output.show(&json!({
+                "rendez_vous": rendezvous,
+                "double": double,
+                "gate": state.gate,
+                "latch": state.latch,
+            }))
         }
     }
 }
@@ -252,8 +251,8 @@ async fn write<T>(
     instance: &Instance,
     what: impl AsyncFnOnce(&Barrier) -> Result<T, Error>,
 ) -> Outcome<T> {
-    let client: Client = connect::writer(globals).await?;
-    let done = what(&client.barrier(key).on(instance.name("barrier"))).await;
-    client.close().await;
-    Ok(done?)
+    super::write(globals, async |client| {
+        what(&client.barrier(key).on(instance.name("barrier"))).await
+    })
+    .await
 }

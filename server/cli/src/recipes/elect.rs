@@ -1,6 +1,6 @@
 //! `elect`: runs a command while this candidate leads, shows leaders, and makes them resign.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::Subcommand;
 use futures::StreamExt;
@@ -13,10 +13,9 @@ use quorate_client::{
     },
 };
 use quorate_model::Zxid;
-use tokio::time::Instant;
 
 use super::{
-    Instance, Session, Signals, child, names, run_while_held, time_left, unless_interrupted,
+    Instance, Session, names,
     values::{self, Row},
     waited,
 };
@@ -112,23 +111,23 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Run { key, data, priority, id, session, command } => {
             let data = values::holder_meta(globals, &data)?;
-            let since = Instant::now();
-            let mut signals = Signals::install()?;
-            let client = session.connect(globals, &mut signals).await?;
-            let mut election =
-                client.election(&key).on(session.name("election")).priority(priority);
-            if let Some(id) = id {
-                election = election.id(id);
-            }
-            election = election.data(data);
-            if let Some(time_left) = time_left(globals, since) {
-                election = election.timeout(time_left);
-            }
-            let next = "`quorate elect show` names who leads";
-            let campaign = async { waited(election.campaign().await, globals, &key, next) };
-            let guard = unless_interrupted(&client, &mut signals, campaign).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
-                .await
+            let request = async |client: &Client, time_left: Option<Duration>| {
+                let mut election = client
+                    .election(&key)
+                    .on(session.name("election"))
+                    .priority(priority)
+                    .data(data);
+                if let Some(id) = id {
+                    election = election.id(id);
+                }
+                if let Some(time_left) = time_left {
+                    election = election.timeout(time_left);
+                }
+                let next = "`quorate elect show` names who leads";
+                waited(election.campaign().await, globals, &key, next)
+            };
+
+            session.acquire(globals, request).await?.run(globals, &key, &command).await
         }
         Commands::Observe { key, count, instance } => {
             let client = connect::reader(globals).await?;
@@ -140,9 +139,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     _ = tokio::signal::ctrl_c() => return Ok(()),
                 };
                 let update = update.ok_or_else(|| Failure::failed("the watch has ended"))??;
+
                 if output.is_json() {
-                    let row = Row::new(output)
-                        .with("leader", update.leader.as_ref().map(|leader| led(output, leader)));
+                    let row = Row::new(output).with(
+                        "leader",
+                        update.leader.as_ref().map(|leader| leader_row(output, leader)),
+                    );
                     output.line(&row.with_payload("reason", update.reason.as_ref()).to_line())?;
                 } else {
                     let why = update
@@ -150,9 +152,10 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                         .map(|why| format!("  ({})", values::text(&why)))
                         .unwrap_or_default();
                     let who =
-                        update.leader.as_ref().map_or_else(|| "nobody leads".into(), described);
+                        update.leader.as_ref().map_or_else(|| "nobody leads".into(), describe);
                     output.record(&format!("{who}{why}"))?;
                 }
+
                 remaining = remaining.map(|remaining| remaining - 1);
             }
             Ok(())
@@ -166,7 +169,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let candidates = election.candidates_as().await?;
             let candidates = candidates.iter().map(|waiting| candidate(output, waiting));
             let rows: Vec<Row> =
-                leader.iter().map(|leader| led(output, leader)).chain(candidates).collect();
+                leader.iter().map(|leader| leader_row(output, leader)).chain(candidates).collect();
             output.show(&rows)
         }
         Commands::Resign { key, reason, token, instance } => {
@@ -175,7 +178,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let deposed =
                 election(&client, &key, &instance).depose_as(reason, token.map(Zxid)).await;
             client.close().await;
-            output.show(&led(output, &deposed?))
+            output.show(&leader_row(output, &deposed?))
         }
     }
 }
@@ -184,7 +187,7 @@ fn election(client: &Client, key: &str, instance: &Instance) -> Election {
     client.election(key).on(instance.name("election"))
 }
 
-fn led(output: Output, leader: &Leader<Payload>) -> Row {
+fn leader_row(output: Output, leader: &Leader<Payload>) -> Row {
     let row = Row::new(output).with("state", "leads").with("id", &leader.holder);
     let row = row.with("session", id(leader.session.0)).with("token", id(leader.token.0));
     row.with("ordinal", leader.ordinal).with_payload("data", leader.data.as_ref())
@@ -196,7 +199,7 @@ fn candidate(output: Output, candidate: &Candidate<Payload>) -> Row {
     row.with_payload("data", candidate.data.as_ref()).with("priority", candidate.priority)
 }
 
-fn described(leader: &Leader<Payload>) -> String {
+fn describe(leader: &Leader<Payload>) -> String {
     let data =
         leader.data.as_ref().map(|data| format!(" {}", values::text(data))).unwrap_or_default();
     format!("{} leads{data}  token {}", leader.holder, leader.token)

@@ -105,10 +105,20 @@ pub struct SimArgs {
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
     /// With --seed: number of clients.
-    #[arg(long, value_name = "N", requires = "seed", value_parser = clap::value_parser!(u32).range(1..=64))]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "seed",
+        value_parser = clap::value_parser!(u32).range(1..=64)
+    )]
     clients: Option<u32>,
     /// With --seed: number of calls to begin.
-    #[arg(long, value_name = "N", requires = "seed", value_parser = clap::value_parser!(u32).range(..=10_000))]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "seed",
+        value_parser = clap::value_parser!(u32).range(..=10_000)
+    )]
     steps: Option<u32>,
     /// With --seed: leave out these failures: leaders, connections, clients, pauses, cancels,
     /// nodes, lags, snapshots.
@@ -144,11 +154,13 @@ fn new(globals: &Globals, name: &str) -> Outcome {
             "{name} is there already; choose another name, or remove it"
         )));
     }
+
     for (path, text) in files {
         let path = folder.join(path);
         fs::create_dir_all(path.parent().unwrap_or(folder))?;
         fs::write(&path, text)?;
     }
+
     globals.output().remark(&format!("next: cd {name} && quorate recipe test"));
     globals.output().show(&json!({"recipe": name, "folder": folder.display().to_string()}))
 }
@@ -216,10 +228,11 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
     let component = component_of(folder)?;
     if libraries(folder, &["--target", TARGET]).is_none() {
         return Err(Failure::failed(format!(
-            "the compiler cannot build for {TARGET}: get the target with `rustup target add {TARGET}`, or, with Debian's rustc, \
-             `apt install libstd-rust-dev-wasm32 lld`"
+            "the compiler cannot build for {TARGET}: get the target with `rustup target add \
+             {TARGET}`, or, with Debian's rustc, `apt install libstd-rust-dev-wasm32 lld`"
         )));
     }
+
     let mut build = cargo(folder);
     set_linker(&mut build, folder);
     build.args([
@@ -231,6 +244,7 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
         "--message-format=json-render-diagnostics",
     ]);
     let mut child = build.stdout(Stdio::piped()).spawn().map_err(|error| no_cargo(&error))?;
+
     let mut module = None;
     for line in child.stdout.take().into_iter().flat_map(|out| std::io::BufReader::new(out).lines())
     {
@@ -239,12 +253,17 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
         let wasm = files.iter().filter_map(Value::as_str).find(|file| file.ends_with(".wasm"));
         module = wasm.map(PathBuf::from).or(module);
     }
+
     if !child.wait()?.success() {
         return Err(Failure::failed("the recipe does not compile"));
     }
     let module = module.ok_or_else(|| {
-        Failure::failed("cargo made no .wasm: the library wants `crate-type = [\"cdylib\", \"rlib\"]` in Cargo.toml")
+        Failure::failed(
+            "cargo made no .wasm: the library wants `crate-type = [\"cdylib\", \"rlib\"]` in \
+             Cargo.toml",
+        )
     })?;
+
     let bytes = quorate_recipe_build::component(&fs::read(&module)?)
         .map_err(|why| Failure::failed(format!("{why:#}")))?;
     fs::write(&component, &bytes)?;
@@ -283,6 +302,7 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
     let bytes = read(file)?;
     let admitted = admit(&bytes)?;
     let descriptor = &admitted.descriptor;
+
     let methods: Vec<Value> = descriptor
         .methods
         .iter()
@@ -295,6 +315,7 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
             json!({"method": method.name, "kind": kind, "about": method.doc})
         })
         .collect();
+
     let requirements: Vec<Value> = descriptor
         .wants
         .iter()
@@ -304,6 +325,10 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
             json!({"wants": name, "rights": rights, "about": requirement.doc})
         })
         .collect();
+
+    let session_hook = descriptor
+        .session_closed
+        .map_or("none".into(), |which| format!("{which:?}").to_lowercase());
     let mut description = json!({
         "name": descriptor.name,
         "version": descriptor.version,
@@ -312,14 +337,16 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
         "in_the_log": admitted.plugin.to_string(),
         "state_version": descriptor.state_version,
         "migrates_from": descriptor.min_state_version,
-        "hears_of_ended_sessions": descriptor.session_closed.map_or("none".into(), |which| format!("{which:?}").to_lowercase()),
+        "hears_of_ended_sessions": session_hook,
     });
+
     let output = globals.output();
     if output.is_json() {
         description["methods"] = methods.into();
         description["wants"] = requirements.into();
         return output.show(&description);
     }
+
     output.show(&description)?;
     for rows in [methods, requirements] {
         if !rows.is_empty() {
@@ -333,10 +360,12 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
 fn check(globals: &Globals, file: &Path) -> Outcome {
     let bytes = read(file)?;
     let admitted = admit(&bytes)?;
+
     let mut warnings: Vec<String> = Vec::new();
     if bytes.len() > LARGE_BYTES {
         warnings.push(format!(
-            "it is large: {} bytes, and every node keeps and compiles it; `opt-level = \"s\"` and `lto` help",
+            "it is large: {} bytes, and every node keeps and compiles it; `opt-level = \"s\"` and \
+             `lto` help",
             bytes.len()
         ));
     }
@@ -344,9 +373,11 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
         .map_err(|why| Failure::failed(format!("{why:#}")))?;
     if floats > 0 {
         warnings.push(format!(
-            "{floats} functions compute with floats: the same everywhere, but integers say what they round"
+            "{floats} functions compute with floats: the same everywhere, but integers say what \
+             they round"
         ));
     }
+
     let descriptor = &admitted.descriptor;
     for requirement in &descriptor.wants {
         warnings.push(format!(
@@ -357,7 +388,7 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
         ));
     }
     for method in descriptor.methods.iter().filter(|method| method.doc.is_empty()) {
-        warnings.push(format!("method {} says nothing of itself", method.name));
+        warnings.push(format!("method {} has no description", method.name));
     }
     for method in descriptor.methods.iter().filter(|method| method.read_only && method.may_park) {
         warnings.push(format!(
@@ -365,6 +396,7 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
             method.name
         ));
     }
+
     if descriptor.name != file.file_stem().unwrap_or_default().to_string_lossy() {
         warnings.push(format!(
             "its file is {}, but it calls itself {}",
@@ -372,9 +404,14 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
             descriptor.name
         ));
     }
+
     let output = globals.output();
     if output.is_json() {
-        return output.show(&json!({"component": file.display().to_string(), "admitted": true, "warnings": warnings}));
+        return output.show(&json!({
+            "component": file.display().to_string(),
+            "admitted": true,
+            "warnings": warnings,
+        }));
     }
     output.line(&format!("{}: a node accepts it", file.display()))?;
     warnings.iter().try_for_each(|warning| output.line(&format!("warning: {warning}")))
@@ -392,13 +429,16 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
     if !status.success() {
         return Err(Failure::failed("the recipe's own tests fail"));
     }
+
     let component = build(globals, folder)?;
     if !folder.join("sim.toml").is_file() {
-        globals
-            .output()
-            .remark("no sim.toml in the recipe's folder, so nothing is simulated; see docs/recipes/simulator.md");
+        globals.output().remark(
+            "no sim.toml in the recipe's folder, so nothing is simulated; see \
+             docs/recipes/simulator.md",
+        );
         return Ok(());
     }
+
     sim(
         globals,
         &SimArgs {
@@ -413,8 +453,8 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
         },
     )?;
     globals.output().remark(&format!(
-        "{package}: its tests pass, a node accepts it, and {SEEDS_DEFAULT} simulated seeds hold; next: `quorate \
-         recipe sim --seeds 10000`, then `quorate recipe install {}`",
+        "{package}: its tests pass, a node accepts it, and {SEEDS_DEFAULT} simulated seeds hold; \
+         next: `quorate recipe sim --seeds 10000`, then `quorate recipe install {}`",
         component.display()
     ));
     Ok(())
@@ -428,25 +468,30 @@ fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
             path.display()
         ))
     })?;
+
     let wrong = |error: quorate_recipe_sim::SimError| Failure::failed(error.to_string());
     let plan = Plan::parse(&text).map_err(wrong)?;
     let file = args.component.clone().map_or_else(|| component_of(&args.folder), Ok)?;
     let subject = Subject::new(&read(&file)?, plan).map_err(wrong)?;
+
     if let Some(seed) = args.seed {
         return simulate_one(globals, &subject, args, seed);
     }
+
     let since = Instant::now();
     let mut calls = 0;
     let mut entries = 0;
     for seed in args.first..args.first.saturating_add(args.seeds) {
         let run = subject.run(subject.scenario(seed), false);
-        (calls, entries) = (calls + run.calls, entries + run.entries);
+        calls += run.calls;
+        entries += run.entries;
         if run.violation.is_some() {
             globals.output().remark(&format!("seed {seed} fails; reducing it to a small one ..."));
             let small = subject.shrink(subject.scenario(seed), SHRINK_RUNS);
             return failed(globals, &args.folder, small, &subject.run(small, true));
         }
     }
+
     let output = globals.output();
     let seconds = since.elapsed().as_secs_f64();
     if output.is_json() {
@@ -470,10 +515,12 @@ fn simulate_one(globals: &Globals, subject: &Subject, args: &SimArgs, seed: u64)
             || Failure::usage(format!("no fault {name:?}; there are {}", Faults::NAMES.join(", ")));
         *scenario.faults.by_name(name).ok_or_else(known)? = false;
     }
+
     let run = subject.run(scenario, true);
     if run.violation.is_some() {
         return failed(globals, &args.folder, scenario, &run);
     }
+
     let output = globals.output();
     if output.is_json() {
         let cost = costs(&subject.card());

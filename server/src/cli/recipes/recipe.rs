@@ -164,88 +164,13 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let admin =
         with_credentials(globals, Admin::new(&context::endpoints(globals)?)?.timeout(timeout))?;
     match command {
-        Commands::List { components } => {
-            let listed = admin.list_recipes(None).await?;
-            let short = |hash: &str| {
-                if output.is_json() { hash.to_owned() } else { shortened(hash).to_owned() }
-            };
-            let rows: Vec<Value> = if components {
-                listed.plugins.iter().map(|plugin| component(plugin, &short)).collect()
-            } else {
-                let of = |instance: &Instance| {
-                    listed.plugins.iter().find(|plugin| plugin.id == instance.plugin)
-                };
-                listed
-                    .instances
-                    .iter()
-                    .map(|instance| line(instance, of(instance), &short))
-                    .collect()
-            };
-            output.show(&rows)?;
-            let others: Vec<&str> = listed
-                .instances
-                .iter()
-                .filter(|instance| !instance.shipped.is_empty())
-                .map(|instance| instance.name.as_str())
-                .collect();
-            if let [first, ..] = others[..] {
-                output.remark(&format!(
-                    "this version has other components for {}; they are not replaced automatically: `quorate recipe \
-                     install --standard {first}`, then `quorate recipe activate {first}`",
-                    others.join(", ")
-                ));
-            }
-            Ok(())
-        }
+        Commands::List { components } => list(&admin, output, components).await,
         Commands::Describe { instance }
         | Commands::Instance(InstanceCommands::Describe { instance }) => {
-            let listed = admin.list_recipes(Some(&instance)).await?;
-            let found = listed.instances.iter().find(|found| found.name == instance);
-            let found = found.ok_or_else(|| {
-                Failure::new(
-                    Exit::NotFound,
-                    format!("no recipe instance {instance:?}; see `quorate recipe list`"),
-                )
-            })?;
-            let plugin = listed.plugins.iter().find(|plugin| plugin.id == found.plugin);
-            if output.is_json() {
-                let mut described = instance_json(found);
-                described["component"] =
-                    plugin.map(|plugin| component(plugin, &str::to_owned)).unwrap_or_default();
-                described["methods"] = plugin.map(methods).unwrap_or_default().into();
-                return output.show(&described);
-            }
-            output.show(&instance_json(found))?;
-            let rows = plugin.map(methods).unwrap_or_default();
-            if !rows.is_empty() {
-                output.line("")?;
-            }
-            output.show(&rows)
+            describe(&admin, output, &instance).await
         }
         Commands::Install { file, standard, signature } => {
-            let file = file.unwrap_or_else(|| PathBuf::from(standard.clone().unwrap_or_default()));
-            let bytes = match &standard {
-                Some(name) => shipped(name)?,
-                None => files::read(&file)?,
-            };
-            if bytes.len() > PLUGIN_MAX_BYTES {
-                return Err(Failure::usage(format!(
-                    "{}: too large: {} bytes, limit {PLUGIN_MAX_BYTES}",
-                    file.display(),
-                    bytes.len()
-                )));
-            }
-            let signature = match (&standard, &signature) {
-                (Some(_), None) => Vec::new(),
-                _ => sign::signature_of(&file, signature.as_deref())?,
-            };
-            let plugin = admin.install_signed(bytes, signature).await?;
-            output.show(&component(&plugin, &str::to_owned))?;
-            output.remark(&format!(
-                "installed; make an instance of it: quorate recipe activate {}",
-                plugin.name
-            ));
-            Ok(())
+            install(&admin, output, file, standard, signature).await
         }
         Commands::Activate { instance, component, config } => {
             let config = config.as_deref().map(files::read).transpose()?.unwrap_or_default();
@@ -259,6 +184,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 Some(prefix) => by_prefix(&listed.plugins, &prefix)?,
                 None => by_name(&listed.plugins, &instance, current.map(String::as_str))?,
             };
+
             let begun = admin.activate(&instance, plugin, config).await?;
             output.show(&instance_json(&settled(&admin, output, begun).await?))
         }
@@ -289,6 +215,100 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     }
 }
 
+/// Lists the instances, or with `--components` the components.
+async fn list(admin: &Admin, output: Output, components: bool) -> Outcome {
+    let listed = admin.list_recipes(None).await?;
+    let short = |hash: &str| {
+        if output.is_json() { hash.to_owned() } else { shortened(hash).to_owned() }
+    };
+    let rows: Vec<Value> = if components {
+        listed.plugins.iter().map(|plugin| component(plugin, &short)).collect()
+    } else {
+        let of =
+            |instance: &Instance| listed.plugins.iter().find(|plugin| plugin.id == instance.plugin);
+        listed.instances.iter().map(|instance| line(instance, of(instance), &short)).collect()
+    };
+    output.show(&rows)?;
+
+    let others: Vec<&str> = listed
+        .instances
+        .iter()
+        .filter(|instance| !instance.shipped.is_empty())
+        .map(|instance| instance.name.as_str())
+        .collect();
+    if let [first, ..] = others[..] {
+        output.remark(&format!(
+            "this version has other components for {}; they are not replaced \
+             automatically: `quorate recipe install --standard {first}`, then `quorate \
+             recipe activate {first}`",
+            others.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+async fn describe(admin: &Admin, output: Output, instance: &str) -> Outcome {
+    let listed = admin.list_recipes(Some(instance)).await?;
+    let found = listed.instances.iter().find(|found| found.name == instance);
+    let found = found.ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("no recipe instance {instance:?}; see `quorate recipe list`"),
+        )
+    })?;
+    let plugin = listed.plugins.iter().find(|plugin| plugin.id == found.plugin);
+
+    if output.is_json() {
+        let mut described = instance_json(found);
+        described["component"] =
+            plugin.map(|plugin| component(plugin, &str::to_owned)).unwrap_or_default();
+        described["methods"] = plugin.map(methods).unwrap_or_default().into();
+        return output.show(&described);
+    }
+
+    output.show(&instance_json(found))?;
+    let rows = plugin.map(methods).unwrap_or_default();
+    if !rows.is_empty() {
+        output.line("")?;
+    }
+    output.show(&rows)
+}
+
+/// Installs the component in a file, or a standard recipe of this build.
+async fn install(
+    admin: &Admin,
+    output: Output,
+    file: Option<PathBuf>,
+    standard: Option<String>,
+    signature: Option<PathBuf>,
+) -> Outcome {
+    let file = file.unwrap_or_else(|| PathBuf::from(standard.clone().unwrap_or_default()));
+    let bytes = match &standard {
+        Some(name) => shipped(name)?,
+        None => files::read(&file)?,
+    };
+    if bytes.len() > PLUGIN_MAX_BYTES {
+        return Err(Failure::usage(format!(
+            "{}: too large: {} bytes, limit {PLUGIN_MAX_BYTES}",
+            file.display(),
+            bytes.len()
+        )));
+    }
+
+    let signature = match (&standard, &signature) {
+        (Some(_), None) => Vec::new(),
+        _ => sign::signature_of(&file, signature.as_deref())?,
+    };
+
+    let plugin = admin.install_signed(bytes, signature).await?;
+    output.show(&component(&plugin, &str::to_owned))?;
+    output.remark(&format!(
+        "installed; make an instance of it: quorate recipe activate {}",
+        plugin.name
+    ));
+    Ok(())
+}
+
 /// Waits for the end of a migration, and reports its progress.
 ///
 /// Errors: why it failed. The instance then still has its previous component.
@@ -300,6 +320,7 @@ async fn settled(admin: &Admin, output: Output, begun: Instance) -> Outcome<Inst
         "{}: its state is being migrated; calls wait, queries are answered",
         begun.name
     ));
+
     let mut last_shown = tokio::time::Instant::now();
     let ended = admin.migrated(&begun.name, |migration| {
         if last_shown.elapsed() >= PROGRESS_EVERY {
@@ -308,6 +329,7 @@ async fn settled(admin: &Admin, output: Output, begun: Instance) -> Outcome<Inst
             output.remark(&format!("{}: {steps} steps, restarted {restarts} times", begun.name));
         }
     });
+
     ended.await.map_err(|error| {
         let failure = Failure::from(error);
         let text = format!(
@@ -341,6 +363,7 @@ fn by_prefix(plugins: &[Plugin], prefix: &str) -> Outcome<PluginId> {
             "{prefix:?} is no hash; `quorate recipe list --components` shows them"
         )));
     }
+
     let prefix = prefix.to_ascii_lowercase();
     let found: Vec<&Plugin> =
         plugins.iter().filter(|plugin| plugin.id.starts_with(&prefix)).collect();
@@ -361,6 +384,7 @@ fn by_name(plugins: &[Plugin], name: &str, current: Option<&str>) -> Outcome<Plu
     let named: Vec<&Plugin> = plugins.iter().filter(|plugin| plugin.name == name).collect();
     let fresh: Vec<&Plugin> =
         named.iter().copied().filter(|plugin| Some(plugin.id.as_str()) != current).collect();
+
     match (&fresh[..], &named[..]) {
         // If the instance already has the only component, activating it again changes nothing and
         // shows the instance.
@@ -368,7 +392,8 @@ fn by_name(plugins: &[Plugin], name: &str, current: Option<&str>) -> Outcome<Plu
         ([], _) => Err(Failure::new(
             Exit::NotFound,
             format!(
-                "no component of the name {name} is installed; install it, or name one with --component"
+                "no component of the name {name} is installed; install it, or name one with \
+                 --component"
             ),
         )),
         (several, _) => {
@@ -418,6 +443,11 @@ fn line(instance: &Instance, plugin: Option<&Plugin>, hash: &dyn Fn(&str) -> Str
 
 fn instance_json(instance: &Instance) -> Value {
     let some = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    let migration = instance.migration.as_ref().map(|migration| {
+        let state = if migration.failure == 0 { "under way" } else { migration.detail.as_str() };
+        format!("to {}, {} steps: {state}", shortened(&migration.to), migration.steps)
+    });
+
     json!({
         "instance": instance.name,
         "root": instance.root,
@@ -431,10 +461,7 @@ fn instance_json(instance: &Instance) -> Value {
         "faults": instance.faults,
         "last_fault": some(&instance.last_fault),
         "shipped": some(&instance.shipped),
-        "migration": instance.migration.as_ref().map(|migration| {
-            let state = if migration.failure == 0 { "under way" } else { migration.detail.as_str() };
-            format!("to {}, {} steps: {state}", shortened(&migration.to), migration.steps)
-        }),
+        "migration": migration,
     })
 }
 
@@ -447,7 +474,11 @@ fn methods(plugin: &Plugin) -> Vec<Value> {
     let methods = plugin.methods.iter();
     methods
         .map(|method| {
-            json!({"method": method.name, "kind": kind(method.read_only, method.may_park), "about": method.doc})
+            json!({
+                "method": method.name,
+                "kind": kind(method.read_only, method.may_park),
+                "about": method.doc,
+            })
         })
         .collect()
 }
@@ -471,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_moves_to_the_component_of_its_name_that_it_has_not() {
+    fn an_instance_moves_to_the_other_component_of_its_name() {
         let plugins = [
             plugin("a1", "a", "1"),
             plugin("a2", "a", "2"),

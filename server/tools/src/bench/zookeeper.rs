@@ -50,11 +50,13 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
         Failure::usage("ZooKeeper's protocol needs --target HOST:PORT, several servers with commas")
     })?;
     let target = Target::parse(target)?;
+
     // Ten thousand connections need more files than the usual limit of a thousand.
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
     // If the limit can't be raised, connecting fails with a clear error.
     let _ = rustix::process::setrlimit(rustix::process::Resource::Nofile, raised);
+
     let root = path::join(&target.root, &format!("bench-{}", std::process::id()));
     let run = &Run::new(args, &target.hosts, root);
     block_on(prepare(globals, &target, run))?;
@@ -128,6 +130,7 @@ async fn clean_up(globals: &Globals, target: &Target, root: &str) -> Outcome {
         }
         from = to;
     }
+
     paths.reverse();
     let deletes: Vec<Request> = paths
         .chunks(DELETES)
@@ -142,6 +145,7 @@ async fn clean_up(globals: &Globals, target: &Target, root: &str) -> Outcome {
     for some in deletes.chunks(16) {
         client.request(some).await?;
     }
+
     client.close().await;
     Ok(())
 }
@@ -160,6 +164,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         loops.count().await;
         return Ok(tally.into_inner());
     }
+
     if args.load == Load::Lock {
         let opening = mine
             .map(|number| async move { Ok((number, contend::connect(run.hosts, number).await?)) });
@@ -179,14 +184,16 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         closing.count().await;
         return Ok(tally.into_inner());
     }
+
     let opening = mine.map(|client| LoadClient::open(run, client, &tally));
     let opened: Vec<Outcome<LoadClient<'_>>> =
         futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
-    let mut lanes = opened.into_iter().collect::<Outcome<Vec<_>>>()?;
+    let mut clients = opened.into_iter().collect::<Outcome<Vec<_>>>()?;
     let writer = match args.load {
         Load::Watch if part.is_writer() => Some(LoadClient::connect(run, 0, &tally).await?),
         _ => None,
     };
+
     part.begin().await;
     let timed_out = async {
         until(&mut part.phase, Phase::Over).await;
@@ -194,7 +201,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         sleep(if args.load == Load::Hold { Duration::ZERO } else { REPLY_TIMEOUT }).await;
     };
     {
-        let loops: FuturesUnordered<_> = lanes.iter_mut().map(LoadClient::run).collect();
+        let loops: FuturesUnordered<_> = clients.iter_mut().map(LoadClient::run).collect();
         let writing = async {
             if let Some(mut writer) = writer {
                 writer.drive().await;
@@ -207,11 +214,12 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
             () = timed_out => {}
         }
     }
-    lanes.iter().for_each(LoadClient::count_missing);
+
+    clients.iter().for_each(LoadClient::count_missing);
     // Requests may still be open here. If a session can't be closed, the server closes it after its
     // timeout.
     let closing: FuturesUnordered<_> =
-        lanes.iter_mut().map(|lane| timeout(REPLY_TIMEOUT, lane.close())).collect();
+        clients.iter_mut().map(|client| timeout(REPLY_TIMEOUT, client.close())).collect();
     closing.count().await;
     Ok(tally.into_inner())
 }
@@ -271,6 +279,7 @@ impl<'a> LoadClient<'a> {
         let timeout_ms =
             if run.args.load == Load::Hold { HELD_TIMEOUT_MS } else { SESSION_TIMEOUT_MS };
         let mut session = Session { timeout_ms, ..Session::default() };
+
         let named = |error: io::Error| {
             Failure::new(
                 Exit::Unreachable,
@@ -280,6 +289,7 @@ impl<'a> LoadClient<'a> {
         let opened = timeout(3 * REPLY_TIMEOUT, Connection::open(&run.hosts[host], &mut session));
         let connection =
             opened.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(named)?;
+
         let sent = VecDeque::new();
         let slots = Vec::new();
         Ok(Self {
@@ -301,19 +311,19 @@ impl<'a> LoadClient<'a> {
     /// Connects, and creates the znodes or sets the watches of the connection.
     async fn open(run: &'a Run<'a>, number: usize, tally: &'a RefCell<Tally>) -> Outcome<Self> {
         let started = Instant::now();
-        let mut lane = Self::connect(run, number, tally).await?;
+        let mut client = Self::connect(run, number, tally).await?;
         let args = run.args;
         match args.load {
             Load::Put | Load::Get | Load::Mixed => {
-                lane.slots = (0..args.outstanding).map(|slot| run.slot(number, slot)).collect();
-                for slot in 0..lane.slots.len() {
-                    let path = lane.slots[slot].clone();
-                    lane.push(op::CREATE, started, true, |out| {
+                client.slots = (0..args.outstanding).map(|slot| run.slot(number, slot)).collect();
+                for slot in 0..client.slots.len() {
+                    let path = client.slots[slot].clone();
+                    client.push(op::CREATE, started, true, |out| {
                         create_record(out, &path, &run.data)
                     });
                 }
             }
-            Load::Watch => lane.push(op::ADD_WATCH, started, true, |out| {
+            Load::Watch => client.push(op::ADD_WATCH, started, true, |out| {
                 put::text(out, &run.watched());
                 out.put_i32(add_watch::PERSISTENT);
             }),
@@ -323,7 +333,7 @@ impl<'a> LoadClient<'a> {
                     let name = (number as u64 * u64::from(args.watches) + u64::from(watch))
                         % u64::from(args.parents);
                     let path = format!("{}/{name}", run.root);
-                    lane.push(op::EXISTS, Instant::now(), true, |out| {
+                    client.push(op::EXISTS, Instant::now(), true, |out| {
                         put::text(out, &path);
                         put::bool(out, true);
                     });
@@ -331,11 +341,12 @@ impl<'a> LoadClient<'a> {
             }
             Load::Create | Load::Session | Load::Lock | Load::Elect | Load::Queue | Load::Call => {}
         }
+
         let prepared = timeout(3 * REPLY_TIMEOUT, async {
-            while !lane.sent.is_empty() {
-                lane.connection.exchange().await?;
-                while let Some(header) = lane.connection.take_header()? {
-                    let sent = lane.expected(header.xid)?;
+            while !client.sent.is_empty() {
+                client.connection.exchange().await?;
+                while let Some(header) = client.connection.take_header()? {
+                    let sent = client.expected(header.xid)?;
                     // A watch also works if its znode doesn't exist yet.
                     if header.error != 0 && args.load != Load::Hold {
                         return Err(io::Error::other(error_text(header.error)));
@@ -350,10 +361,11 @@ impl<'a> LoadClient<'a> {
         prepared.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(|error| {
             Failure::failed(format!(
                 "{}: connection {number} cannot be prepared: {error}",
-                run.hosts[lane.host]
+                run.hosts[client.host]
             ))
         })?;
-        Ok(lane)
+
+        Ok(client)
     }
 
     fn push(&mut self, op: i32, at: Instant, counts: bool, body: impl FnOnce(&mut BytesMut)) {
@@ -380,20 +392,20 @@ impl<'a> LoadClient<'a> {
 
     /// Sends requests until the run ends. Reconnects after a lost connection.
     async fn drive(&mut self) {
-        while let Err(error) = self.full().await {
+        while let Err(error) = self.keep_requests_open().await {
             if self.run.measuring() {
                 let mut tally = self.tally.borrow_mut();
                 self.sent.iter().filter(|sent| sent.counts).for_each(|_| tally.failed(&error));
             }
             self.sent.clear();
-            if !self.come_back().await {
+            if !self.reconnect().await {
                 return;
             }
         }
     }
 
     /// Connects to the next server with the same session. Returns `false` when the run has ended.
-    async fn come_back(&mut self) -> bool {
+    async fn reconnect(&mut self) -> bool {
         while self.run.running() {
             self.host = (self.host + 1) % self.run.hosts.len();
             match timeout(
@@ -415,7 +427,7 @@ impl<'a> LoadClient<'a> {
         false
     }
 
-    async fn full(&mut self) -> io::Result<()> {
+    async fn keep_requests_open(&mut self) -> io::Result<()> {
         let now = Instant::now();
         for _ in 0..self.run.args.outstanding {
             if self.sends_more() {
@@ -437,12 +449,14 @@ impl<'a> LoadClient<'a> {
             if header.xid == xid::NOTIFICATION || header.xid == xid::PING {
                 continue;
             }
+
             let sent = self.expected(header.xid)?;
             self.session.last_zxid = self.session.last_zxid.max(header.zxid);
             if !sent.counts {
                 self.sync_error = header.error;
                 continue;
             }
+
             if measuring {
                 counted += 1;
                 let mut tally = self.tally.borrow_mut();
@@ -453,11 +467,13 @@ impl<'a> LoadClient<'a> {
                     error => tally.failed(error_text(error)),
                 }
             }
+
             self.sync_error = 0;
             if self.sends_more() {
                 self.send_request(now);
             }
         }
+
         if counted > 0 && self.run.args.load != Load::Watch {
             self.run.count(counted);
         }
@@ -521,8 +537,11 @@ impl<'a> LoadClient<'a> {
                 return;
             }
             // Short enough to notice the end of the run, and long enough to cost nothing.
-            let Ok(exchanged) =
-                timeout(self.third().min(Duration::from_secs(1)), self.connection.exchange()).await
+            let Ok(exchanged) = timeout(
+                self.ping_interval().min(Duration::from_secs(1)),
+                self.connection.exchange(),
+            )
+            .await
             else {
                 self.connection.push(xid::PING, op::PING, |_| {});
                 continue;
@@ -551,7 +570,7 @@ impl<'a> LoadClient<'a> {
     async fn keep_alive(&mut self) {
         self.connection.push(xid::PING, op::PING, |_| {});
         loop {
-            match timeout(self.third(), self.connection.exchange()).await {
+            match timeout(self.ping_interval(), self.connection.exchange()).await {
                 Ok(Ok(())) => while let Ok(Some(_)) = self.connection.take_header() {},
                 Ok(Err(error)) => return self.tally.borrow_mut().failed(error),
                 Err(_) => self.connection.push(xid::PING, op::PING, |_| {}),
@@ -560,7 +579,7 @@ impl<'a> LoadClient<'a> {
     }
 
     /// A third of the session timeout, the interval at which an idle session sends pings.
-    fn third(&self) -> Duration {
+    fn ping_interval(&self) -> Duration {
         Duration::from_millis(u64::from(self.session.timeout_ms.unsigned_abs()) / 3)
     }
 

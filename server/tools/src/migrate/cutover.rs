@@ -22,8 +22,8 @@ use serde_json::json;
 
 use super::{
     Args, Job, SHOWN_MAX, copy,
-    note::{Note, Phase},
     pass::{Difference, Findings, Pass, STATS, Seen},
+    record::{Phase, Record},
     source::Source,
 };
 
@@ -32,17 +32,17 @@ use super::{
 /// Errors: Conflict if anything differs; Denied or Conflict for znodes that can't be copied.
 pub(super) async fn verify(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let client = connect::reader(globals).await?;
-    let begun = job.note.read(&client).await?;
+    let begun = job.record.read(&client).await?;
     if begun.is_none() {
         let text =
-            format!("no migration to {} was begun; begin with --plan and --copy", job.note.at);
+            format!("no migration to {} was begun; begin with --plan and --copy", job.record.at);
         return Err(Failure::new(Exit::NotFound, text));
     }
     let mut source = Source::connect(globals, job, args.patience).await?;
     let (found, _) = compare(globals, job, &mut source, &client, false).await?;
     source.close().await;
     show_findings(globals, &found)?;
-    settled(&found)
+    check_equal(&found)
 }
 
 /// Switches to this cluster.
@@ -57,19 +57,21 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
 }
 
 async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -> Outcome {
-    job.note.lock(globals, client).await?;
-    match job.note.read(client).await? {
-        Some(note) => note.check_same_migration(&job.note)?,
+    job.record.lock(globals, client).await?;
+    match job.record.read(client).await? {
+        Some(record) => record.check_same_migration(&job.record)?,
         None => {
             let text =
-                format!("nothing was copied to {}; begin with --plan and --copy", job.note.at);
+                format!("nothing was copied to {}; begin with --plan and --copy", job.record.at);
             return Err(Failure::new(Exit::NotFound, text));
         }
     }
+
     let mut source = Source::connect(globals, job, args.patience).await?;
     let watching = source.watch(&job.source.root).await?;
     let (found, seen) = compare(globals, job, &mut source, client, true).await?;
-    found.carried()?;
+    found.check_all_copied()?;
+
     globals.output().remark(&format!(
         "checking for {} s whether the source still changes",
         args.settle.as_secs_f64()
@@ -77,18 +79,21 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
     if let Some(path) = watch_for_change(job, &mut source, watching, &seen, args.settle).await? {
         return Err(still_changes(&path));
     }
+
     let (found, seen) = compare(globals, job, &mut source, client, false).await?;
     if found.different > 0 {
         show_findings(globals, &found)?;
     }
-    settled(&found)?;
+    check_equal(&found)?;
     if let Some(path) = watch_for_change(job, &mut source, watching, &seen, Duration::ZERO).await? {
         return Err(still_changes(&path));
     }
+
     // Last, so that no quota can prevent an earlier step.
     let quotas = set_quotas(globals, job, &mut source, client).await?;
-    Note { phase: Phase::CutOver, ..job.note.clone() }.write(client).await?;
+    Record { phase: Phase::CutOver, ..job.record.clone() }.write(client).await?;
     source.close().await;
+
     let endpoints = context::endpoints(globals)?;
     let output = globals.output();
     if output.is_json() {
@@ -99,19 +104,23 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
             "different": 0,
             "cut_over": true,
             "endpoints": endpoints,
-            "at": job.note.at,
+            "at": job.record.at,
         }));
     }
-    let chroot = if job.note.at == "/" {
+
+    let chroot = if job.record.at == "/" {
         String::new()
     } else {
-        format!(" and {} behind them", job.note.at)
+        format!(" and {} behind them", job.record.at)
     };
     output.line(&format!(
-        "{} znodes with {} bytes are equal on both sides; this cluster leads from now on.\nNext:\n  1. Give clients \
-         the new connection string: the ZooKeeper ports of the nodes of {endpoints}{chroot}.\n  2. Start them. They \
-         open new sessions and create their ephemerals again.\n  3. Keep the old ensemble stopped or read-only until \
-         you are sure; what is written there is not copied any more.",
+        "{} znodes with {} bytes are equal on both sides; this cluster leads from now on.\n\
+         Next:\n\
+         \x20 1. Give clients the new connection string: the ZooKeeper ports of the nodes of \
+         {endpoints}{chroot}.\n\
+         \x20 2. Start them. They open new sessions and create their ephemerals again.\n\
+         \x20 3. Keep the old ensemble stopped or read-only until you are sure; what is written \
+         there is not copied any more.",
         found.znodes, found.bytes
     ))
 }
@@ -129,6 +138,7 @@ async fn compare(
         source.count(&job.source.root).await?,
     );
     source.catch_up(&job.source.root).await?;
+
     let mut pass = Pass {
         job,
         source,
@@ -163,7 +173,7 @@ async fn watch_for_change(
                 Ok(paths) if paths.is_empty() => break,
                 Ok(paths) => paths,
                 Err(_) => {
-                    source.come_back().await?;
+                    source.reconnect().await?;
                     continue;
                 }
             };
@@ -171,6 +181,7 @@ async fn watch_for_change(
             return Ok(Some(path));
         }
     }
+
     let strict = !watching || source.connection() != connection;
     let paths: Vec<String> = seen.keys().cloned().collect();
     first_changed(job, source, seen, &paths, strict).await
@@ -201,8 +212,8 @@ async fn first_changed(
 
 fn still_changes(path: &str) -> Failure {
     let text = format!(
-        "the source still changes: {path} did just now. Stop the clients that write there (or disconnect them from \
-         it), then run the cutover again"
+        "the source still changes: {path} did just now. Stop the clients that write there (or \
+         disconnect them from it), then run the cutover again"
     );
     Failure::new(Exit::Conflict, text)
 }
@@ -217,13 +228,15 @@ async fn set_quotas(
     let quotas = source.quotas(job).await?;
     let mut set = 0;
     for (path, text) in &quotas {
-        let Some(place) = job.place(path).filter(|place| place != "/") else {
+        let Some(target_path) = job.target_path(path).filter(|target_path| target_path != "/")
+        else {
             globals
                 .output()
                 .remark(&format!("the quota of {path} is left behind: the root has none here"));
             continue;
         };
-        let home = format!("/zookeeper/quota{place}");
+
+        let home = format!("/zookeeper/quota{target_path}");
         client.ensure_path(&home).await?;
         let limits = format!("{home}/zookeeper_limits");
         let stats = format!("{home}/zookeeper_stats");
@@ -234,13 +247,14 @@ async fn set_quotas(
         ];
         client.multi(steps).await?;
         set += 1;
-        let quota = client.quota(&place).await?;
+
+        let quota = client.quota(&target_path).await?;
         let over = |used: u64, limit: Option<u64>| limit.is_some_and(|limit| used > limit);
         if over(quota.count, quota.limits.count_hard) || over(quota.bytes, quota.limits.bytes_hard)
         {
             globals.output().remark(&format!(
-                "{place} is above its hard quota, which this cluster always enforces: nothing can be added there; see \
-                 `quorate quota ls {place}`"
+                "{target_path} is above its hard quota, which this cluster always enforces: \
+                 nothing can be added there; see `quorate quota ls {target_path}`"
             ));
         }
     }
@@ -259,6 +273,7 @@ fn show_findings(globals: &Globals, found: &Findings) -> Outcome {
             "stuck": found.stuck,
         }));
     }
+
     if found.different == 0 {
         return output
             .line(&format!("{} znodes with {} bytes; nothing differs", found.znodes, found.bytes));
@@ -270,8 +285,8 @@ fn show_findings(globals: &Globals, found: &Findings) -> Outcome {
     Ok(())
 }
 
-fn settled(found: &Findings) -> Outcome {
-    found.carried()?;
+fn check_equal(found: &Findings) -> Outcome {
+    found.check_all_copied()?;
     match found.different {
         0 => Ok(()),
         count => Err(Failure::new(

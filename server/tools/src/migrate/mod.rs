@@ -9,8 +9,9 @@
 //! | `--cutover` | copies the last changes, compares, names the next steps; refused if anything differs | `cutover.rs` |
 //!
 //! All steps use the same comparison (`pass.rs`): a copy is a comparison that removes the
-//! differences. So every step can be repeated after any interruption. The only state is a note
-//! about the migration (`note.rs`), which is a znode of this cluster, so any machine can continue.
+//! differences. So every step can be repeated after any interruption. The only state is a record
+//! about the migration (`record.rs`), which is a znode of this cluster, so any machine can
+//! continue.
 //!
 //! The source is accessed over ZooKeeper's own protocol (`source.rs`) and is only read. Not here:
 //! sessions and their ephemeral znodes (clients create them again), zxids, versions and times of
@@ -18,9 +19,9 @@
 
 mod copy;
 mod cutover;
-mod note;
 mod pass;
 mod plan;
+mod record;
 mod source;
 mod target;
 
@@ -34,7 +35,7 @@ use quorate_cli::{
 use quorate_model::path;
 
 use crate::zookeeper;
-use note::Note;
+use record::Record;
 
 /// Paths to show for each kind of finding; the others are counted. JSON output has ten times as
 /// many.
@@ -123,7 +124,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 #[derive(Clone, Debug)]
 struct Job {
     source: zookeeper::Target,
-    note: Note,
+    record: Record,
 }
 
 impl Job {
@@ -137,6 +138,7 @@ impl Job {
                 "/zookeeper belongs to the servers themselves and is not moved",
             ));
         }
+
         let mut ttls = Vec::new();
         for text in &args.ttl {
             let parsed = text
@@ -147,26 +149,28 @@ impl Job {
             })?;
             ttls.push((path.to_owned(), u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
         }
+
         for path in args.container.iter().chain(ttls.iter().map(|(path, _)| path)) {
             valid(path.strip_suffix("/*").filter(|path| !path.is_empty()).unwrap_or(path))?;
         }
         args.skip.iter().try_for_each(|path| valid(path))?;
+
         let mut skip = args.skip.clone();
         skip.sort();
-        let note = Note {
+        let record = Record {
             source: source.to_string(),
             at: args.at.clone(),
             merge: args.merge,
             skip,
             containers: args.container.clone(),
             ttls,
-            ..Note::default()
+            ..Record::default()
         };
-        Ok(Self { source, note })
+        Ok(Self { source, record })
     }
 
     /// Returns the path in this cluster for a path of the source; `None` if it isn't copied.
-    fn place(&self, source: &str) -> Option<String> {
+    fn target_path(&self, source: &str) -> Option<String> {
         if !path::is_under(source, &self.source.root) {
             return None;
         }
@@ -174,7 +178,7 @@ impl Job {
             "/" => source,
             root => &source[root.len()..],
         };
-        Some(match (self.note.at.as_str(), below) {
+        Some(match (self.record.at.as_str(), below) {
             (at, "" | "/") => at.to_owned(),
             ("/", below) => below.to_owned(),
             (at, below) => format!("{at}{below}"),
@@ -184,7 +188,7 @@ impl Job {
     /// Whether a path of the source is left out, because it belongs to the servers or by --skip.
     fn left_out(&self, source: &str) -> bool {
         path::is_under(source, "/zookeeper")
-            || self.note.skip.iter().any(|skipped| path::is_under(source, skipped))
+            || self.record.skip.iter().any(|skipped| path::is_under(source, skipped))
     }
 }
 
@@ -194,7 +198,10 @@ mod tests {
 
     fn job(source: &str, at: &str) -> Job {
         let source = zookeeper::Target::parse(source).expect("well-formed");
-        Job { source, note: Note { at: at.into(), skip: vec!["/b/c".into()], ..Note::default() } }
+        Job {
+            source,
+            record: Record { at: at.into(), skip: vec!["/b/c".into()], ..Record::default() },
+        }
     }
 
     #[test]
@@ -209,7 +216,11 @@ mod tests {
             ("h:1/a", "/x", "/a/b", Some("/x/b")),
             ("h:1/a", "/x", "/ab", None),
         ] {
-            assert_eq!(job(source, at).place(path).as_deref(), placed, "{source} {at} {path}");
+            assert_eq!(
+                job(source, at).target_path(path).as_deref(),
+                placed,
+                "{source} {at} {path}"
+            );
         }
     }
 

@@ -35,7 +35,7 @@ pub(super) struct Znode {
 #[derive(Clone, Debug)]
 pub(super) enum Found {
     /// A znode to copy.
-    Here(Znode),
+    Present(Znode),
     /// An ephemeral znode. It isn't copied, because it belongs to a session.
     Ephemeral,
     /// There is no such znode.
@@ -53,21 +53,26 @@ impl Source {
     /// Connects to the source.
     ///
     /// Errors: Unreachable, Denied; NotFound if the source doesn't have the given root path.
-    pub(super) async fn connect(globals: &Globals, job: &Job, patience: Duration) -> Outcome<Self> {
+    pub(super) async fn connect(
+        globals: &Globals,
+        job: &Job,
+        reconnect_timeout: Duration,
+    ) -> Outcome<Self> {
         let credentials = connect::credentials(globals)?;
         // A single reply can be a list of a million names.
         let timeout = globals.timeout().max(Duration::from_secs(30));
-        let limit = globals.timeout.unwrap_or(patience);
+        let limit = globals.timeout.unwrap_or(reconnect_timeout);
         let notice = || format!("No answer yet from {}; trying for {limit:?}.", job.source);
         let connecting = tokio::time::timeout(
             limit,
-            Client::connect(job.source.clone(), credentials, timeout, patience),
+            Client::connect(job.source.clone(), credentials, timeout, reconnect_timeout),
         );
         let client = connect::with_notice(globals, notice, connecting).await.map_err(|_| {
             let text =
                 format!("{}: no server answers within {limit:?}; check the address", job.source);
             Failure::new(Exit::Unreachable, text)
         })??;
+
         let mut source = Self { client };
         source.catch_up(&job.source.root).await?;
         match source
@@ -126,8 +131,8 @@ impl Source {
     /// Reconnects after a lost connection.
     ///
     /// Errors: Unreachable.
-    pub(super) async fn come_back(&mut self) -> Outcome {
-        self.client.come_back().await
+    pub(super) async fn reconnect(&mut self) -> Outcome {
+        self.client.reconnect().await
     }
 
     /// Returns the next path that has changed.
@@ -212,12 +217,13 @@ impl Source {
                     return Err(Failure::failed("the source returned an answer of another kind"));
                 }
             };
+
             let limited = folder[HOME.len()..].to_owned();
             for name in names {
                 let path = path::join(&folder, &name);
                 if name != "zookeeper_limits" {
                     folders.push(path);
-                } else if job.place(&limited).is_some() && !job.left_out(&limited) {
+                } else if job.target_path(&limited).is_some() && !job.left_out(&limited) {
                     match self
                         .client
                         .request_one(Request::GetData { path: path.clone(), watch: false })
@@ -237,6 +243,7 @@ impl Source {
                 }
             }
         }
+
         quotas.sort();
         Ok(quotas)
     }
@@ -252,6 +259,7 @@ fn znode(job: &Job, path: &str, data: Answer, acl: Answer, children: Answer) -> 
     if [&data, &acl, &children].into_iter().any(|answer| *answer == Err(no_node)) {
         return Found::Gone;
     }
+
     match (data, acl, children) {
         (Ok(Response::Data { stat, .. }), ..) if stat.ephemeral_owner.0 != 0 => Found::Ephemeral,
         // Without permission to read the data, the stat still comes with the ACL, if that can be
@@ -274,7 +282,7 @@ fn znode(job: &Job, path: &str, data: Answer, acl: Answer, children: Answer) -> 
             }
             children.retain(|name| !job.left_out(&path::join(path, name)));
             children.sort();
-            Found::Here(Znode { data, acl, stat, children })
+            Found::Present(Znode { data, acl, stat, children })
         }
         (data, acl, _) => {
             let error = data.err().or(acl.err()).unwrap_or(Code::NoAuth.number());
@@ -292,7 +300,7 @@ impl Znode {
     }
 
     /// Returns why this cluster can't store the znode; `None` if it can.
-    pub(super) fn obstacle(&self, place: &str) -> Option<String> {
+    pub(super) fn obstacle(&self, target_path: &str) -> Option<String> {
         let size = self.data.as_ref().map_or(0, Bytes::len);
         if size > limits::DATA_MAX_BYTES {
             return Some(format!(
@@ -300,11 +308,11 @@ impl Znode {
                 limits::DATA_MAX_BYTES
             ));
         }
-        if let Err(error) = path::validate(place) {
+        if let Err(error) = path::validate(target_path) {
             return Some(error.to_string());
         }
-        if path::is_under(place, "/zookeeper") {
-            return Some(format!("it would come to lie at {place}, which is the servers' own"));
+        if path::is_under(target_path, "/zookeeper") {
+            return Some(format!("its path would be {target_path}, which belongs to the servers"));
         }
         if self.acl.len() > limits::ACL_MAX_ENTRIES {
             return Some(format!(
@@ -313,6 +321,7 @@ impl Znode {
                 limits::ACL_MAX_ENTRIES
             ));
         }
+
         self.acl.iter().find_map(|entry| {
             let scheme = entry.identity.scheme.as_str();
             let id = entry.identity.id.as_str();
@@ -362,13 +371,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_held_is_told_why() {
+    fn znodes_that_cannot_be_stored_have_a_reason() {
         for (scheme, id) in
             [("world", "anyone"), ("digest", "a:b"), ("ip", "10.0.0.0/8"), ("x509", "CN=a")]
         {
             assert_eq!(with_acl(scheme, id).obstacle("/a"), None, "{scheme}");
         }
-        let why = |znode: Znode, place: &str| znode.obstacle(place).expect("an obstacle");
+        let why =
+            |znode: Znode, target_path: &str| znode.obstacle(target_path).expect("an obstacle");
         assert!(why(with_acl("sasl", "joe"), "/a").contains("sasl:joe:cdrwa"));
         assert!(why(with_acl("digest", &"x".repeat(257)), "/a").contains("257 bytes"));
         assert!(

@@ -44,7 +44,7 @@ pub(crate) struct Client {
     /// Time limit for one call.
     timeout: Duration,
     /// Time limit for reconnecting.
-    patience: Duration,
+    reconnect_timeout: Duration,
     session: Session,
     connection: Option<Connection>,
     connections: u64,
@@ -65,13 +65,13 @@ impl Client {
         target: Target,
         credentials: Vec<(String, String)>,
         timeout: Duration,
-        patience: Duration,
+        reconnect_timeout: Duration,
     ) -> Outcome<Self> {
         let mut client = Self {
             target,
             credentials,
             timeout,
-            patience: timeout,
+            reconnect_timeout: timeout,
             session: Session { timeout_ms: SESSION_TIMEOUT_MS, ..Session::default() },
             connection: None,
             connections: 0,
@@ -80,8 +80,8 @@ impl Client {
             last_contact: Instant::now(),
             events: VecDeque::new(),
         };
-        client.come_back().await?;
-        client.patience = patience;
+        client.reconnect().await?;
+        client.reconnect_timeout = reconnect_timeout;
         Ok(client)
     }
 
@@ -99,24 +99,24 @@ impl Client {
         loop {
             match self.try_request(requests).await {
                 Ok(answers) => return Ok(answers),
-                Err(error) if started.elapsed() > self.patience.max(self.timeout) => {
+                Err(error) if started.elapsed() > self.reconnect_timeout.max(self.timeout) => {
                     return Err(self.lost(&error));
                 }
-                Err(_) => self.come_back().await?,
+                Err(_) => self.reconnect().await?,
             }
         }
     }
 
     /// Sends one request.
     ///
-    /// Errors: as [`Client::ask`].
+    /// Errors: as [`Client::request`].
     pub(crate) async fn request_one(&mut self, request: Request) -> Outcome<Answer> {
         let mut answers = self.request(&[request]).await?;
         Ok(answers.pop().expect("one answer for one request"))
     }
 
-    /// Like [`Client::ask`], but without repeating anything. After a lost connection, it is unknown
-    /// which requests have taken effect.
+    /// Like [`Client::request`], but without repeating anything. After a lost connection, it is
+    /// unknown which requests have taken effect.
     ///
     /// Errors: the connection is lost, or an answer didn't arrive in time.
     pub(crate) async fn try_request(&mut self, requests: &[Request]) -> io::Result<Vec<Answer>> {
@@ -132,6 +132,7 @@ impl Client {
         let mut answers = Vec::with_capacity(requests.len());
         let mut sent = 0;
         let first = self.xid;
+
         while answers.len() < requests.len() {
             while sent < requests.len() && sent - answers.len() < WINDOW {
                 self.xid = if self.xid == i32::MAX { 1 } else { self.xid + 1 };
@@ -139,6 +140,7 @@ impl Client {
                 connection.push(self.xid, request.op(), |out| request.encode(out));
                 sent += 1;
             }
+
             timeout(self.timeout, connection.exchange()).await??;
             self.last_contact = Instant::now();
             while let Some(frame) = connection.next_frame()? {
@@ -152,10 +154,12 @@ impl Client {
                     xid::PING => continue,
                     _ => {}
                 }
+
                 let request = requests.get(answers.len()).filter(|_| answers.len() < sent);
                 let request = request.filter(|_| header.xid == nth_after(first, answers.len() + 1));
                 let request =
                     request.ok_or_else(|| invalid("a reply arrived without a request"))?;
+
                 self.session.last_zxid = self.session.last_zxid.max(header.zxid);
                 answers.push(match header.error {
                     0 => Ok(Response::decode(request.op(), &mut reader).map_err(invalid)?),
@@ -181,14 +185,16 @@ impl Client {
     async fn wait_for_event(&mut self, wait: Duration) -> io::Result<Option<WatcherEvent>> {
         let until = tokio::time::Instant::now() + wait;
         let connection = self.connection.as_mut().ok_or(io::ErrorKind::NotConnected)?;
-        let third = Duration::from_millis(u64::from(self.session.timeout_ms.unsigned_abs()) / 3);
+        let ping_interval =
+            Duration::from_millis(u64::from(self.session.timeout_ms.unsigned_abs()) / 3);
         let mut pinged = None;
         loop {
             if let Some(event) = self.events.pop_front() {
                 return Ok(Some(event));
             }
-            if self.last_contact.elapsed() >= third
-                && pinged.is_none_or(|at: Instant| at.elapsed() >= third)
+
+            if self.last_contact.elapsed() >= ping_interval
+                && pinged.is_none_or(|at: Instant| at.elapsed() >= ping_interval)
             {
                 if pinged.is_some() {
                     return Err(io::Error::new(io::ErrorKind::TimedOut, "a ping was not answered"));
@@ -196,13 +202,15 @@ impl Client {
                 connection.push(xid::PING, op::PING, |_| {});
                 pinged = Some(Instant::now());
             }
-            let next_ping = pinged.unwrap_or(self.last_contact) + third;
+
+            let next_ping = pinged.unwrap_or(self.last_contact) + ping_interval;
             let deadline = until.min(next_ping.into());
             match timeout_at(deadline, connection.exchange()).await {
                 Ok(exchanged) => exchanged?,
                 Err(_) if tokio::time::Instant::now() >= until => return Ok(None),
                 Err(_) => continue,
             }
+
             (self.last_contact, pinged) = (Instant::now(), None);
             while let Some(frame) = connection.next_frame()? {
                 let mut reader = Reader::new(&frame);
@@ -218,7 +226,7 @@ impl Client {
     ///
     /// Errors: Unreachable if no server is found within the time limit; Denied if a credential is
     /// refused.
-    pub(crate) async fn come_back(&mut self) -> Outcome {
+    pub(crate) async fn reconnect(&mut self) -> Outcome {
         let started = Instant::now();
         self.connection = None;
         self.events.clear();
@@ -232,14 +240,16 @@ impl Client {
                     Err(ConnectError::Denied(failure)) => return Err(failure),
                     Err(ConnectError::Lost(error)) => error,
                 };
+
             if error.kind() == io::ErrorKind::NotConnected {
                 // The session has expired during the interruption. Nothing of it is needed, so a
                 // new one is opened.
                 self.session.id = 0;
             }
+
             self.host += 1;
             tried += 1;
-            if tried >= self.target.hosts.len() && started.elapsed() >= self.patience {
+            if tried >= self.target.hosts.len() && started.elapsed() >= self.reconnect_timeout {
                 return Err(self.lost(&error));
             }
             if tried % self.target.hosts.len() == 0 {
@@ -255,6 +265,7 @@ impl Client {
                 Request::Auth { kind: 0, scheme: scheme.clone(), auth: secret.clone().into() };
             connection.push(xid::AUTH, op::AUTH, |out| request.encode(out));
         }
+
         let mut left = self.credentials.len();
         while left > 0 {
             let Some(header) = connection.take_header()? else {
@@ -271,6 +282,7 @@ impl Client {
             }
             left -= 1;
         }
+
         (self.connection, self.last_contact) = (Some(connection), Instant::now());
         self.connections += 1;
         Ok(())

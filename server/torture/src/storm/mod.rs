@@ -1,6 +1,6 @@
 //! Tests all standard recipes under faults: real processes are killed, leaders change, snapshots
 //! are forced, and an operator ends sessions, while clients use every recipe through its typed API.
-//! In each round, a session with values and counts near the limits ends, too (`crowd.rs`).
+//! In each round, a session with values and counts near the limits ends, too (`large_session.rs`).
 //!
 //! At the end the digests of all nodes are equal, nothing is suspended, parked or left over, and
 //! the results that the clients got are consistent. Fencing tokens increase, and holders never
@@ -10,8 +10,8 @@
 //!
 //! Not here: faults below the process and exact schedules (`plugins/sim` has them, by seed).
 
-mod crowd;
 mod evidence;
+mod large_session;
 mod loads;
 mod observers;
 
@@ -35,9 +35,9 @@ use tokio::{
 };
 
 use self::{
-    crowd::Crowd,
     evidence::{Entry, Evidence, check_log},
-    loads::{HELD, KINDS, Kind, LOGS, PAUSE, PERMITS, Worker, lock_any},
+    large_session::LargeSession,
+    loads::{HELD, KINDS, Kind, LOGS, PAUSE, PERMITS, Worker, lock_ignoring_poison},
 };
 use crate::{
     Settings,
@@ -89,7 +89,7 @@ struct Load {
     workers: Vec<(Kind, Arc<Progress>)>,
     observers: Vec<Arc<Progress>>,
     evidence: Arc<Mutex<Evidence>>,
-    belief: observers::Belief,
+    known_members: observers::KnownMembers,
 }
 
 /// Runs the test: as [`crate::run`], with that many clients for each recipe.
@@ -101,6 +101,7 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
         "clients: {} given, two at least: barriers are for two",
         settings.clients
     );
+
     let mut random = Random::new(settings.seed);
     let dir = &settings.dir;
     let mut cluster =
@@ -109,10 +110,12 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
     let admin = Admin::new(&cluster.target())?.timeout(STALL);
     admin.standard_recipes().await.context("the standard recipes were not installed")?;
     let members = member_ids(&admin).await?;
+
     let client = connect(&cluster.target()).await?;
     loads::prepare(&client).await?;
-    crowd::prepare(&client).await?;
+    large_session::prepare(&client).await?;
     client.close().await;
+
     let mut load = Load::start(settings, &cluster.target())?;
     let mut storm = Storm::default();
     for round in 0..settings.rounds {
@@ -123,28 +126,35 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
             .with_context(|| format!("{what}, all nodes are up"))?;
         close_one(&cluster, &mut random, &mut storm).await?;
 
-        let crowd = Crowd::gather(&cluster.target(), round)
+        let large = LargeSession::fill_and_end(&cluster.target(), round)
             .await
-            .with_context(|| format!("{what}, the crowd"))?;
+            .with_context(|| format!("{what}, the large session"))?;
         fault(&mut cluster, &mut load, &mut random, round, &mut storm)
             .await
             .context(what.clone())?;
-        crowd.check().await.with_context(|| format!("{what}, the crowd after the fault"))?;
+        large
+            .check()
+            .await
+            .with_context(|| format!("{what}, the large session after the fault"))?;
 
         cluster.check_alive()?;
         storm.rounds += 1;
     }
+
     load.wait_for_progress(2).await.context("after the last round, all nodes are up")?;
-    let belief = load.belief.clone();
+    let known_members = load.known_members.clone();
     let (watching, evidence) = load.stop(&mut storm).await?;
+
     let client = connect(&cluster.target()).await?;
     finish(&client, &evidence, &mut storm).await?;
-    settled(&client, &belief).await?;
+    settled(&client, &known_members).await?;
     client.close().await;
     watching.stop().await?;
+
     same_everywhere(&admin, &members).await?;
     nothing_is_left(&admin, &cluster.target()).await?;
     cluster.check_alive()?;
+
     for node in 0..NODES {
         let log = cluster.log(node)?;
         ensure!(
@@ -169,8 +179,9 @@ impl Load {
             workers: Vec::new(),
             observers: Vec::new(),
             evidence: evidence.clone(),
-            belief: Default::default(),
+            known_members: Default::default(),
         };
+
         let client = |id: u32| {
             // Some session timeouts are shorter than a restart of all nodes, others are longer.
             let timeout = Duration::from_secs(if id.is_multiple_of(2) { 5 } else { 30 });
@@ -180,6 +191,7 @@ impl Load {
                 .timeout(timeout)
                 .connect_lazy(target)
         };
+
         let mut id = 0;
         for kind in KINDS {
             let progress = Arc::new(Progress::default());
@@ -194,6 +206,7 @@ impl Load {
             }
             load.workers.push((kind, progress));
         }
+
         let mut observer = || {
             let progress = Arc::new(Progress::default());
             load.observers.push(progress.clone());
@@ -204,7 +217,7 @@ impl Load {
         let group = observer();
         load.tasks.spawn(observers::semaphore(client(id + 1)?, semaphore));
         load.tasks.spawn(observers::election(client(id + 2)?, election));
-        load.tasks.spawn(observers::group(client(id + 3)?, group, load.belief.clone()));
+        load.tasks.spawn(observers::group(client(id + 3)?, group, load.known_members.clone()));
         Ok(load)
     }
 
@@ -215,7 +228,9 @@ impl Load {
             tokio::select! {
                 reached = tokio::time::timeout_at(deadline, progress.reach(more)) => {
                     reached.with_context(|| {
-                        format!("the {kind:?} made no progress within {} s: {} cycles", STALL.as_secs(), progress.acked())
+                        let seconds = STALL.as_secs();
+                        let cycles = progress.acked();
+                        format!("the {kind:?} made no progress within {seconds} s: {cycles} cycles")
                     })?;
                 }
                 Some(ended) = self.tasks.join_next() => {
@@ -282,6 +297,7 @@ async fn fault(
     let kind = if round < 4 { u64::from(round) } else { random.below(4) };
     let leader = leader(cluster).await?;
     let other = (leader + 1 + random.below(2) as usize) % NODES;
+
     match kind {
         0 | 1 => {
             let down = if kind == 0 { leader } else { other };
@@ -404,6 +420,7 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
             last = created;
             log.push(std::str::from_utf8(&child.data.unwrap_or_default())?.parse()?);
         }
+
         let limit = match name {
             "semaphore" => PERMITS,
             "barrier" => 2,
@@ -413,6 +430,7 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
         storm.guarded += log.len();
         logs.insert(name.to_owned(), log);
     }
+
     drain(client, evidence).await?;
     let number = client.counter("n").get().await?.unwrap_or(0);
     let value =
@@ -424,7 +442,8 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
         .iter()
         .map(|letter| name_of(&letter.data))
         .collect();
-    let evidence = lock_any(evidence);
+
+    let evidence = lock_ignoring_poison(evidence);
     evidence.check(&logs)?;
     evidence.check_sum("number", number)?;
     evidence.check_sum("value", value)?;
@@ -447,7 +466,7 @@ async fn drain(client: &Client, evidence: &Mutex<Evidence>) -> Result<()> {
             let name = name_of(job.data());
             let id = job.id().to_owned();
             job.ack().await?;
-            let mut evidence = lock_any(evidence);
+            let mut evidence = lock_ignoring_poison(evidence);
             let item = evidence
                 .items
                 .get_mut(&name)
@@ -455,6 +474,7 @@ async fn drain(client: &Client, evidence: &Mutex<Evidence>) -> Result<()> {
             item.ids.insert(id);
             item.acked += 1;
         }
+
         let stats = queue.stats().await?;
         if stats.ready + stats.delayed + stats.in_flight == 0 {
             return Ok(());
@@ -465,17 +485,17 @@ async fn drain(client: &Client, evidence: &Mutex<Evidence>) -> Result<()> {
 }
 
 /// Waits until the group's observer has the same members as the cluster.
-async fn settled(client: &Client, belief: &observers::Belief) -> Result<()> {
+async fn settled(client: &Client, known_members: &observers::KnownMembers) -> Result<()> {
     let deadline = Instant::now() + STALL;
     loop {
         let members = client.group("g").members().await?;
-        let believed = lock_any(belief).clone();
-        if members.iter().map(|member| &member.id).eq(believed.iter()) {
+        let known = lock_ignoring_poison(known_members).clone();
+        if members.iter().map(|member| &member.id).eq(known.iter()) {
             return Ok(());
         }
         ensure!(
             Instant::now() < deadline,
-            "an observer of the group believes in {believed:?}, but there are {members:?}"
+            "an observer of the group has {known:?}, but there are {members:?}"
         );
         sleep(PAUSE).await;
     }
@@ -493,6 +513,7 @@ async fn same_everywhere(admin: &Admin, members: &[u64]) -> Result<()> {
             .iter()
             .map(|member| (member.digest_zxid, member.digest.as_str()))
             .collect();
+
         if status.members.iter().all(|member| member.reachable)
             && all.windows(2).all(|two| two[0].0 == two[1].0)
         {
@@ -516,7 +537,7 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
     let client = connect(target).await?;
     loop {
         let instances = admin.list_recipes(None).await?.instances;
-        // Only the crowd uses the assignment.
+        // Only the large session uses the assignment.
         ensure!(instances.len() == KINDS.len() + 1, "{} instances", instances.len());
         for instance in &instances {
             ensure!(
@@ -533,6 +554,7 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
                 instance.last_fault
             );
         }
+
         let busy = instances
             .iter()
             .find(|instance| instance.parked + instance.pending > 0)
@@ -546,6 +568,7 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
                 Err(error) => return Err(error.into()),
             }
         }
+
         if busy.is_none() && left.is_empty() {
             client.close().await;
             return Ok(());

@@ -14,7 +14,7 @@ use futures::StreamExt;
 use quorate_client::{Client, model::Zxid, recipes::group::Change};
 use tokio::time::sleep;
 
-use super::loads::{Outcome, PAUSE, PERMITS, lock_any, outcome};
+use super::loads::{Outcome, PAUSE, PERMITS, lock_ignoring_poison, outcome};
 use crate::load::Progress;
 
 /// Reads the number of taken permits, again and again.
@@ -34,6 +34,7 @@ pub(crate) async fn semaphore(client: Client, progress: Arc<Progress>) -> Result
                 state.limit
             );
         }
+
         if let Outcome::Done(holders) = outcome(semaphore.holders().await)? {
             let permits: u64 = holders.iter().filter_map(|holder| holder.permits).sum();
             ensure!(permits <= PERMITS, "{permits} permits of {PERMITS} are held: {holders:?}");
@@ -41,6 +42,7 @@ pub(crate) async fn semaphore(client: Client, progress: Arc<Progress>) -> Result
         }
         sleep(PAUSE).await;
     }
+
     client.close().await;
     Ok(())
 }
@@ -59,6 +61,7 @@ pub(crate) async fn election(client: Client, progress: Arc<Progress>) -> Result<
             let Some(item) = item else { break };
             let Outcome::Done(state) = outcome(item)? else { break };
             let Some(leader) = state.leader else { continue };
+
             ensure!(
                 leader.token >= last,
                 "the leader of {} was reported after that of {last}",
@@ -69,15 +72,20 @@ pub(crate) async fn election(client: Client, progress: Arc<Progress>) -> Result<
         }
         sleep(PAUSE).await;
     }
+
     client.close().await;
     Ok(())
 }
 
 /// The members of the group, as an observer knows them.
-pub(crate) type Belief = Arc<Mutex<BTreeSet<String>>>;
+pub(crate) type KnownMembers = Arc<Mutex<BTreeSet<String>>>;
 
 /// Follows the members of the group until it is stopped.
-pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belief) -> Result<()> {
+pub(crate) async fn group(
+    client: Client,
+    progress: Arc<Progress>,
+    known_members: KnownMembers,
+) -> Result<()> {
     let group = client.group("g");
     while !progress.stopped() {
         let mut stream = group.observe();
@@ -90,22 +98,23 @@ pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belie
             let Outcome::Done(change) = outcome(item).context("the group's observer")? else {
                 break;
             };
-            let mut belief = lock_any(&belief);
+
+            let mut known_members = lock_ignoring_poison(&known_members);
             match change {
                 Change::Members(members) => {
-                    *belief = members.into_iter().map(|member| member.id).collect()
+                    *known_members = members.into_iter().map(|member| member.id).collect()
                 }
-                Change::Joined(member) => drop(belief.insert(member.id)),
+                Change::Joined(member) => drop(known_members.insert(member.id)),
                 Change::Updated(member) => {
                     ensure!(
-                        belief.contains(&member.id),
+                        known_members.contains(&member.id),
                         "{} was updated, and had not joined",
                         member.id
                     );
                 }
                 Change::Left(member, why) => {
                     ensure!(
-                        belief.remove(&member.id),
+                        known_members.remove(&member.id),
                         "{} left ({why}), and had not joined",
                         member.id
                     );
@@ -115,6 +124,7 @@ pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belie
         }
         sleep(PAUSE).await;
     }
+
     client.close().await;
     Ok(())
 }

@@ -47,7 +47,7 @@ pub struct Manifest {
 impl Manifest {
     /// Returns the manifest for a file of this size and hash.
     pub fn new(size: u64, hash: &[u8]) -> Self {
-        Self { size, sha256: hex(hash), part_bytes: PART_BYTES as u64 }
+        Self { size, sha256: hex::encode(hash), part_bytes: PART_BYTES as u64 }
     }
 
     /// Parses a manifest. Returns `None` if the data don't begin with the marker.
@@ -84,7 +84,7 @@ impl Manifest {
 
     /// Returns the path of a part of the file at `path`.
     pub fn part(&self, path: &str, number: u64) -> String {
-        format!("{}/{}/{number:08}", place(path), self.folder())
+        format!("{}/{}/{number:08}", parts_root(path), self.folder())
     }
 }
 
@@ -94,7 +94,7 @@ pub fn needed(data: &[u8]) -> bool {
 }
 
 /// Returns the path below which all parts of a file are.
-fn place(file: &str) -> String {
+fn parts_root(file: &str) -> String {
     let parent = path::parent_of(file).unwrap_or("/");
     path::join(&path::join(parent, HIDDEN), path::name_of(file))
 }
@@ -109,17 +109,18 @@ pub async fn store(
     manifest: &Manifest,
     part: impl Fn(u64) -> Outcome<Bytes>,
 ) -> Outcome {
-    let place = place(path);
-    let folder = format!("{place}/{}", manifest.folder());
-    let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
+    let parts_root = parts_root(path);
+    let folder = format!("{parts_root}/{}", manifest.folder());
+    let hidden = path::parent_of(&parts_root).unwrap_or("/").to_owned();
     let empty = |path: &str| {
         let create = Create { path: path.into(), acl: Acl::open(), ..Create::default() };
         Step::CreateIfAbsent(create)
     };
-    client.multi(vec![empty(&hidden), empty(&place), empty(&folder)]).await?;
-    let there: std::collections::BTreeSet<String> =
+    client.multi(vec![empty(&hidden), empty(&parts_root), empty(&folder)]).await?;
+
+    let stored: std::collections::BTreeSet<String> =
         client.children(&folder).await?.into_iter().collect();
-    let missing = (0..manifest.count()).filter(|number| !there.contains(&format!("{number:08}")));
+    let missing = (0..manifest.count()).filter(|number| !stored.contains(&format!("{number:08}")));
     stream::iter(missing.map(Ok::<u64, Failure>))
         .try_for_each_concurrent(PARTS_AT_ONCE, |number| {
             let data = part(number);
@@ -160,10 +161,12 @@ pub async fn fetch_into(
         size += node.bytes().len() as u64;
         sink(node.bytes())?;
     }
-    let found = hex(&hash.finalize());
+
+    let found = hex::encode(hash.finalize());
     if size != manifest.size || found != manifest.sha256 {
         return Err(Failure::failed(format!(
-            "{path}: the parts make {size} bytes with sha256 {found}, the manifest says {} and {}; import it again",
+            "{path}: the parts make {size} bytes with sha256 {found}, the manifest says {} and {}; \
+             import it again",
             manifest.size, manifest.sha256
         )));
     }
@@ -191,26 +194,28 @@ pub async fn sweep(client: &Client, path: &str, keep: Option<&Manifest>) -> Resu
     if path == "/" {
         return Ok(());
     }
-    let place = place(path);
+    let parts_root = parts_root(path);
     let ignore_missing =
         |error: Error| if error.code() == Code::NoNode { Ok(()) } else { Err(error) };
+
     let Some(keep) = keep else {
-        if client.exists(&place).await?.is_none() {
+        if client.exists(&parts_root).await?.is_none() {
             return Ok(());
         }
-        client.delete_tree(&place).await.map(|_| ()).or_else(ignore_missing)?;
+        client.delete_tree(&parts_root).await.map(|_| ()).or_else(ignore_missing)?;
         // If this was the last file in parts, its hidden parent is deleted, too. That fails if
         // another import uses it.
-        let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
+        let hidden = path::parent_of(&parts_root).unwrap_or("/").to_owned();
         return match client.delete(hidden).await {
             Err(error) if matches!(error.code(), Code::NotEmpty | Code::NoNode) => Ok(()),
             other => other,
         };
     };
-    for name in client.children(&place).await? {
+
+    for name in client.children(&parts_root).await? {
         if name != keep.folder() {
             client
-                .delete_tree(format!("{place}/{name}"))
+                .delete_tree(format!("{parts_root}/{name}"))
                 .await
                 .map(|_| ())
                 .or_else(ignore_missing)?;
@@ -243,6 +248,7 @@ pub async fn put(client: &Client, path: &str, data: Bytes) -> Result<Put, Error>
             Err(error) if error.code() == Code::NodeExists => {}
             Err(error) => return Err(error),
         }
+
         let replace = Step::Set { path: path.into(), data: Some(data.clone()), version: -1 };
         let childless = Compare::NumChildren(path.into(), 0);
         match client
@@ -266,23 +272,19 @@ pub async fn put(client: &Client, path: &str, data: Bytes) -> Result<Put, Error>
 ///
 /// Errors: those of the cluster.
 pub async fn discard(client: &Client, path: &str, manifest: &Manifest) -> Result<(), Error> {
-    let place = place(path);
-    let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
+    let parts_root = parts_root(path);
+    let hidden = path::parent_of(&parts_root).unwrap_or("/").to_owned();
     let ignore_missing = |error: Error| match error.code() {
         Code::NoNode | Code::NotEmpty => Ok(()),
         _ => Err(error),
     };
     client
-        .delete_tree(format!("{place}/{}", manifest.folder()))
+        .delete_tree(format!("{parts_root}/{}", manifest.folder()))
         .await
         .map(drop)
         .or_else(ignore_missing)?;
-    client.delete(place).await.or_else(ignore_missing)?;
+    client.delete(parts_root).await.or_else(ignore_missing)?;
     client.delete(hidden).await.or_else(ignore_missing)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
