@@ -477,8 +477,14 @@ impl Client {
     }
 
     /// Why the last connection, or attempt at one, failed; for users. Empty if none did.
-    pub fn last_trouble(&self) -> String {
+    pub fn last_failure(&self) -> String {
         lock(&self.inner.shared.last_failure).0.clone()
+    }
+
+    /// The name of [`Self::last_failure`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `last_failure`")]
+    pub fn last_trouble(&self) -> String {
+        self.last_failure()
     }
 
     /// Opens a new session after [`State::Lost`], unless the client does that by itself, and waits
@@ -496,7 +502,7 @@ impl Client {
         {
             Ok(Ok(State::Connected)) => Ok(()),
             Ok(_) => Err(Error::never(Code::ClientClosed, "", "")),
-            Err(_) => Err(Error::not_done(Code::ConnectionLoss, "", self.last_trouble())),
+            Err(_) => Err(Error::not_done(Code::ConnectionLoss, "", self.last_failure())),
         }
     }
 

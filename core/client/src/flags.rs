@@ -334,7 +334,7 @@ impl Flags {
         let is_connected =
             self.shared.client.inner.shared.reader_status.borrow().state == State::Connected;
         if problem.is_empty() && !is_connected {
-            problem = format!("not connected; {}", self.shared.client.last_trouble());
+            problem = format!("not connected; {}", self.shared.client.last_failure());
         }
         FlagStatus {
             source: values.source,

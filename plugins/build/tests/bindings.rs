@@ -2,7 +2,7 @@
 //!
 //! They are committed so that a recipe needs no code generator: its only dependency is
 //! `quorate-guest`, which has none. After a change of the contract,
-//! `QUORATE_BLESS=1 cargo test -p quorate-recipe-build --test bindings` writes them anew.
+//! `QUORATE_BLESS=1 cargo test -p quorate-recipe-build --test bindings` writes them again.
 
 use std::{fs, path::Path};
 

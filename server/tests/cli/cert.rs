@@ -174,7 +174,9 @@ fn a_node_serves_with_its_certificates_and_takes_new_ones_on_sighup() {
         let mut text = String::new();
         stream.read_to_string(&mut text).expect("is answered");
         let line = text.lines().find_map(|line| {
-            line.strip_prefix("quorate_cert_expiry_timestamp_seconds{door=\"client\"} ")
+            line.strip_prefix(
+                "quorate_cert_expiry_timestamp_seconds{door=\"client\",listener=\"client\"} ",
+            )
         });
         line.expect("the metric").parse().expect("a number")
     };

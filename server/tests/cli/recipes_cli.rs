@@ -192,7 +192,7 @@ fn commands_exit_before_another_client_gets_what_they_hold() {
         let out = setup.file(name);
         let ready = setup.file(&format!("{name}.ready"));
         let trap = format!(
-            "trap 'echo told > {}; exit 3' {signal}; echo $$ > {}",
+            "trap 'echo signalled > {}; exit 3' {signal}; echo $$ > {}",
             out.display(),
             ready.display()
         );
@@ -216,7 +216,7 @@ fn commands_exit_before_another_client_gets_what_they_hold() {
         "{rows}"
     );
     assert_eq!(broken.code(), Some(3));
-    assert_eq!(setup.text("broken"), "told");
+    assert_eq!(setup.text("broken"), "signalled");
     assert!(
         setup.refused(6, &["lock", "break", "a", "--reason", "x"]).contains("nobody holds `a`")
     );

@@ -57,7 +57,7 @@ async fn connect_error(tls: Option<Tls>, target: &str) -> String {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         assert_ne!(client.state(), State::Connected, "was let in");
-        let connect_error = client.last_trouble();
+        let connect_error = client.last_failure();
         if !connect_error.is_empty() {
             return connect_error;
         }
@@ -282,7 +282,7 @@ async fn new_certificates_are_loaded_while_old_connections_stay_open() {
 
     old.set("/a", "1").await.expect("continues");
     assert_eq!(
-        (old.state(), old.last_trouble().as_str()),
+        (old.state(), old.last_failure().as_str()),
         (State::Connected, ""),
         "it never had to connect again"
     );
@@ -455,7 +455,12 @@ async fn the_http_port_speaks_tls_where_it_is_asked_to() {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.expect("is answered");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(answer.contains("quorate_cert_expiry_timestamp_seconds{door=\"client\"} "), "{answer}");
+    assert!(
+        answer.contains(
+            "quorate_cert_expiry_timestamp_seconds{door=\"client\",listener=\"client\"} "
+        ),
+        "{answer}"
+    );
 
     let mut plain = TcpStream::connect(address).await.expect("connects");
     plain.write_all(request.as_bytes()).await.expect("sends");

@@ -15,17 +15,61 @@ const REFUSED: [(&str, &str); 8] = [
     ("wish", "request"),
 ];
 
-/// Released names that contain such a word, and so can't change: the word, and the files with it.
-const FROZEN: &[(&str, &[&str])] = &[];
+/// Released names and texts that contain such a word, and so can't change: the word, and the
+/// beginnings of the paths that have it.
+const FROZEN: &[(&str, &[&str])] = &[
+    ("anew", &["core/tree/src/state/migration.rs"]),
+    (
+        "door",
+        &[
+            "docs/reference/http.md",
+            "server/node/src/metrics/export.rs",
+            "server/tests/cli/cert.rs",
+            "server/tests/cluster/tls.rs",
+        ],
+    ),
+    (
+        "told",
+        &[
+            "docs/recipes/simulator.md",
+            "docs/recipes/upgrade.md",
+            "plugins/guest/src/testing",
+            "plugins/sim/",
+            "server/src/cli/recipes/replay.rs",
+        ],
+    ),
+    (
+        "trouble",
+        &[
+            "core/client/src/client.rs",
+            "core/client/src/transport.rs",
+            "docs/reference/http.md",
+            "server/common/src/audit.rs",
+            "server/common/src/counters.rs",
+            "server/common/src/error.rs",
+            "server/node/src/cluster/admin/recipes.rs",
+            "server/node/src/metrics/export.rs",
+            "server/node/src/session/handle.rs",
+            "server/node/src/session/reads.rs",
+        ],
+    ),
+    ("wish", &["plugins/guest/src/line.rs"]),
+];
+
+/// The files that list these words.
+const EXPLAINING: [&str; 3] = [file!(), "docs/glossary.md", "CHANGELOG.md"];
 
 /// Returns an error for each refused word in a file.
 pub(super) fn check(file: &str, text: &str) -> Vec<String> {
-    if file == file!() {
+    if EXPLAINING.contains(&file) {
         return Vec::new();
     }
 
-    let is_frozen =
-        |word: &str| FROZEN.iter().any(|(frozen, files)| *frozen == word && files.contains(&file));
+    let is_frozen = |word: &str| {
+        FROZEN.iter().any(|(frozen, files)| {
+            *frozen == word && files.iter().any(|path| file.starts_with(path))
+        })
+    };
     let mut complaints = Vec::new();
     for (at, line) in text.lines().enumerate() {
         for word in words(line) {

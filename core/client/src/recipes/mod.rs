@@ -217,7 +217,7 @@ impl Instance {
             None if inner.sessionless && self.client.state() == State::Connected => {
                 Error::argument(name, "a client without a session holds nothing; connect with one")
             }
-            None => Error::not_done(Code::ConnectionLoss, name, self.client.last_trouble()),
+            None => Error::not_done(Code::ConnectionLoss, name, self.client.last_failure()),
         })
     }
 }
@@ -293,7 +293,7 @@ pub(crate) fn check_key(field: &str, text: &str) -> Result<()> {
         c == '/' || c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
     };
     match text.chars().find(|&c| bad(c)) {
-        Some(c) => refused(format!("{text:?} holds {c:?}, which no name may")),
+        Some(c) => refused(format!("{text:?} contains {c:?}, which is not allowed in a name")),
         None => Ok(()),
     }
 }

@@ -186,9 +186,9 @@ async fn a_write_whose_answer_was_lost_happens_once() {
     assert_eq!(fake.world().nodes["/n"].1.version, 1);
     assert_eq!(client.state(), State::Connected);
     assert!(
-        client.last_trouble().contains("the server closed the connection"),
+        client.last_failure().contains("the server closed the connection"),
         "{}",
-        client.last_trouble()
+        client.last_failure()
     );
 }
 

@@ -84,7 +84,7 @@ fn what_was_compiled_is_found_by_the_next_engine() {
 }
 
 #[test]
-fn a_damaged_file_is_compiled_anew() {
+fn a_damaged_file_is_compiled_again() {
     let memory = Arc::new(Memory::default());
     let component = common::component(common::BASIC);
     let first = host(&memory).admit(&component).expect("it is admitted");

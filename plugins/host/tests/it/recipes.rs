@@ -338,7 +338,7 @@ fn a_guard_ends_with_the_znode_that_it_depends_on() {
 }
 
 #[test]
-fn events_and_notices_are_told_and_dropped_with_a_trap() {
+fn events_and_notices_are_sent_and_dropped_with_a_trap() {
     let mut bench = Bench::with_basic();
     let ann = bench.open();
     let applied = bench.call(ann, "tell", "hear");

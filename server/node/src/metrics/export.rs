@@ -571,7 +571,7 @@ fn encode_requests(out: &mut DescriptorEncoder<'_>, meters: &Meters) -> fmt::Res
 
     let mut family = out.encode_descriptor(
         "watch_resume",
-        "Watches that were resumed: delta, without a gap; gap, the client was told to read again",
+        "Watches that were resumed: delta, without a gap; gap, the client has to read again",
         None,
         MetricType::Counter,
     )?;

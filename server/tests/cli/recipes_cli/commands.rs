@@ -81,11 +81,11 @@ fn workers_that_ignore_sigterm_are_killed_before_another_holds_the_lock() {
     };
 
     // SIGTERM stops the shell, but not its worker, so the lock is still held.
-    let (obedient, _) = run("a", "told");
+    let (obedient, _) = run("a", "finish");
     obedient.send(Signal::TERM);
     assert_eq!(setup.code(&["lock", "run", "a", "--timeout", "1s", "--", "true"]), Some(1));
 
-    setup.go("told");
+    setup.go("finish");
     assert_eq!(obedient.code(), Some(143));
 
     // The lock is broken: the worker is killed soon afterwards.
