@@ -1,5 +1,5 @@
-//! [`Table`]: the owners of partitions. Lookups don't wait for the network: they return JSON at once, or an error as a
-//! value.
+//! [`Table`]: the owners of partitions. Lookups don't wait for the network: they return JSON at
+//! once, or an error as a value.
 
 use napi::bindgen_prelude::*;
 use napi_derive::napi;

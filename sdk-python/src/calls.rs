@@ -1,4 +1,5 @@
-//! [`Call`]: an operation that was started, and whose result is awaited once, by an event loop or a blocked thread.
+//! [`Call`]: an operation that was started, and whose result is awaited once, by an event loop or a
+//! blocked thread.
 //!
 //! Not here: how results reach an event loop, which is in `mailbox.rs`.
 

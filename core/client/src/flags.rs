@@ -6,7 +6,8 @@
 //!
 //! # fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! // Returns at once, also without a network.
-//! let client = Client::builder().sessionless().connect_lazy("quorates://config.example.com?ca=ca.crt")?;
+//! let target = "quorates://config.example.com?ca=ca.crt";
+//! let client = Client::builder().sessionless().connect_lazy(target)?;
 //! let context = Context::from_json(r#"{"targetingKey": "ann"}"#)?;
 //! let flags = client.flags("app").cache("/var/cache/app").context(context).open()?;
 //! if flags.bool("checkout", false) {

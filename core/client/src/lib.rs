@@ -76,7 +76,9 @@
 //! match client.create("/once", "").await {
 //!     Ok(created) => println!("made at {}", created.stat.czxid),
 //!     Err(error) if error.code() == Code::NodeExists => println!("it was there"),
-//!     Err(error) if error.retry() == Retry::Unknown => println!("check whether {} exists", error.about()),
+//!     Err(error) if error.retry() == Retry::Unknown => {
+//!         println!("check whether {} exists", error.about());
+//!     }
 //!     Err(error) => return Err(error),
 //! }
 //! # Ok(())

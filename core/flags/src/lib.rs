@@ -10,7 +10,8 @@
 //!     "targeting": {"if": [{"==": [{"var": "plan"}, "pro"]}, "new", null]}
 //! }}}"#;
 //! let flags = FlagSet::parse(document).expect("well-formed");
-//! let context = Context::from_json(r#"{"targetingKey": "ann", "plan": "pro"}"#).expect("an object");
+//! let user = r#"{"targetingKey": "ann", "plan": "pro"}"#;
+//! let context = Context::from_json(user).expect("an object");
 //! let checkout = flags.evaluate("checkout", Kind::String, &context, 0).expect("it is defined");
 //! assert_eq!(checkout.value.and_then(|value| value.as_str()), Some("v2"));
 //! ```

@@ -1,4 +1,5 @@
-//! [`Log`]: the records of one partition, in an append-only file with one JSON line for each record.
+//! [`Log`]: the records of one partition, in an append-only file with one JSON line for each
+//! record.
 //!
 //! If a crash has cut off the last line, it is dropped when the file is opened. Not here:
 //! replication (`partition.rs`), and syncing to the disk, because the example kills processes and

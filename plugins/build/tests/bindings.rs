@@ -30,8 +30,8 @@ fn bindings_are_those_of_the_contract() {
     options.build().generate(&mut resolve, world, &mut files).expect("bindings are made");
     let (_, generated) = files.iter().next().expect("one file");
     let head = "//! The contract as Rust functions and types, made by wit-bindgen out of `plugins/wit/recipe.wit`.\n//!\n\
-                //! Not written by hand: `QUORATE_BLESS=1 cargo test -p quorate-recipe-build --test bindings` \
-                regenerates it.\n\n";
+                //! Not written by hand: `QUORATE_BLESS=1 cargo test -p quorate-recipe-build \
+                --test bindings` regenerates it.\n\n";
     let generated =
         format!("{head}{}", String::from_utf8(generated.to_vec()).expect("source is text"));
     let committed = plugins.join("guest/src/bindings.rs");

@@ -1,4 +1,5 @@
-//! [`Card`]: the costs of a recipe's exports in all runs: fuel, host calls, and microseconds on this machine.
+//! [`Card`]: the costs of a recipe's exports in all runs: fuel, host calls, and microseconds on
+//! this machine.
 //!
 //! Fuel and host calls are the same on every machine. The microseconds are only for information.
 //! Not here: the runs on the second replica, which would count everything twice.

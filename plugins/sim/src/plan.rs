@@ -1,4 +1,5 @@
-//! [`Plan`]: what clients do with a recipe, and which rules must hold. The author writes it in `sim.toml`.
+//! [`Plan`]: what clients do with a recipe, and which rules must hold. The author writes it in
+//! `sim.toml`.
 //!
 //! In arguments, strings that begin with `$` are replaced: `$key` by one of `keys`, `$id` by a new
 //! id, `$1..9` by a number, `$pick:a,b` by one of these (an empty one omits the field), `$args.x`

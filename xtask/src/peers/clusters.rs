@@ -1,4 +1,5 @@
-//! [`Cluster`]: starts nodes of ZooKeeper, etcd or Quorate on loopback, and runs `quorate bench` against them.
+//! [`Cluster`]: starts nodes of ZooKeeper, etcd or Quorate on loopback, and runs `quorate bench`
+//! against them.
 //!
 //! Not here: which loads run (`loads.rs`).
 

@@ -93,7 +93,12 @@ const MODULES: &[Module] = &[
     // Serves flag sets to OpenFeature clients, over gRPC and HTTP.
     Module {
         place: "http/flags/",
-        may: &["cluster", "node::NodeContext", "replication::read", "session::deliver::FlagNews"],
+        may: &[
+            "cluster",
+            "node::NodeContext",
+            "replication::read",
+            "session::deliver::FlagChanges",
+        ],
         never: &["quorate_client", "redb"],
     },
     Module { place: "recipes/", may: &[], never: NO_PROTOCOL },
@@ -102,7 +107,7 @@ const MODULES: &[Module] = &[
     Module {
         place: "recipes/plan",
         may: &[
-            "cluster::admin::recipes::order",
+            "cluster::admin::recipes::propose_command",
             "cluster::wire",
             "node",
             "recipes",

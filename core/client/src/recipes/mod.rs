@@ -13,7 +13,10 @@
 //! let guard = client.lock("nightly").timeout(Duration::from_secs(30)).acquire().await?;
 //! tokio::select! {
 //!     // A write that takes place only if the lock is still held, whatever this process believes.
-//!     done = client.multi(vec![step::guard(guard.path(), guard.token()), step::set("/report", "done")]) => { done?; }
+//!     done = client.multi(vec![
+//!         step::guard(guard.path(), guard.token()),
+//!         step::set("/report", "done"),
+//!     ]) => { done?; }
 //!     loss = guard.lost() => println!("{loss}"),
 //! }
 //! guard.release().await

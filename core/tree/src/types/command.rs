@@ -263,7 +263,8 @@ pub enum RecipeCommand {
     },
 }
 
-/// Deprecated: the name of [`RecipeCommand`] in 0.1.0. A type alias would warn, but would break `use RecipeOrder::*`.
+/// Deprecated: the name of [`RecipeCommand`] in 0.1.0. A type alias would warn, but would break
+/// `use RecipeOrder::*`.
 pub use RecipeCommand as RecipeOrder;
 
 /// A decoded command.

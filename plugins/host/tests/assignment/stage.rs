@@ -1,4 +1,5 @@
-//! [`Stage`]: an instance of the assignment recipe, for which the test is the log, the leader and all clients.
+//! [`Stage`]: an instance of the assignment recipe, for which the test is the log, the leader and
+//! all clients.
 //!
 //! Any run that is stopped by the host fails the test, and so does a hook that fails.
 

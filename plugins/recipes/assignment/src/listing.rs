@@ -1,4 +1,5 @@
-//! [`Listing`]: one page of a query's answer, which ends early if the fuel or the size of an answer requires it.
+//! [`Listing`]: one page of a query's answer, which ends early if the fuel or the size of an answer
+//! requires it.
 //!
 //! Items are encoded when they are added, so finishing the answer costs only its bytes. Not here:
 //! the items.

@@ -1,4 +1,5 @@
-//! [`check`]: whether a proposed assignment of one partition keeps the hard rules about single partitions.
+//! [`check`]: whether a proposed assignment of one partition keeps the hard rules about single
+//! partitions.
 //!
 //! These need only the seats of its members. Not here: rules about all partitions of a member
 //! (`loads.rs`), and finding an assignment that keeps the rules.

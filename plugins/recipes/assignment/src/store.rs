@@ -1,5 +1,5 @@
-//! [`Store`]: one group during a run: its record, its roster, the changes of its partitions, and what the run can still
-//! afford.
+//! [`Store`]: one group during a run: its record, its roster, the changes of its partitions, and
+//! what the run can still afford.
 //!
 //! Whatever can grow asks [`Store::affords`] before each step, and leaves the rest to a later run.
 //! Events under the group's topic report the changes. Not here: decisions about single partitions

@@ -5,12 +5,13 @@
 //!
 //! # async fn example(client: &quorate_client::Client) -> quorate_client::Result<()> {
 //! let orders = client.assignment("orders");
-//! orders.create("orders", &ResourceSettings { partitions: Some(64), ..Default::default() }).await?;
+//! let settings = ResourceSettings { partitions: Some(64), ..Default::default() };
+//! orders.create("orders", &settings).await?;
 //! let worker = orders.member("w1").zone("a").join().await?;
 //! while let Some(order) = worker.next().await? {
 //!     match order.kind {
-//!         OrderKind::Acquire => println!("begin with partition {} in epoch {}", order.partition, order.epoch),
-//!         OrderKind::Release | OrderKind::Lost => println!("stop working on partition {}", order.partition),
+//!         OrderKind::Acquire => println!("begin with {} in epoch {}", order.partition, order.epoch),
+//!         OrderKind::Release | OrderKind::Lost => println!("stop working on {}", order.partition),
 //!     }
 //!     worker.confirm(&order).await?;
 //! }
