@@ -459,7 +459,7 @@ mod tests {
             if proto == Proto::Native {
                 let path = path.into();
                 let with_values = false;
-                let order = WatchSpec {
+                let spec = WatchSpec {
                     id: 1,
                     path,
                     mode,

@@ -65,11 +65,11 @@ pub struct WatchSpec {
     pub with_values: bool,
 }
 
-#[derive(Debug)]
 /// The name of [`WatchSpec`] in 0.1.0.
 #[deprecated(since = "0.2.0", note = "renamed to `WatchSpec`")]
 pub type Order = WatchSpec;
 
+#[derive(Debug)]
 struct ActiveWatch {
     connection: Arc<Connection>,
     spec: WatchSpec,

@@ -98,7 +98,7 @@ pub async fn check(
     headers: &HeaderMap,
     call: &str,
 ) -> Result<Requester, RequestError> {
-    let refused = |identity: Option<&Requester>, error: &RequestError| {
+    let refused = |sender: Option<&Requester>, error: &RequestError| {
         log_call(context, caller, sender, call, ("", Some(error.code)));
     };
 
