@@ -92,7 +92,7 @@ pub async fn run(world: Arc<World>, mix: Mix, workers: usize) {
     match mix {
         Mix::None => {}
         Mix::All => {
-            drop(futures::future::join(injector(1).run(&world), injector(2).run(&world)).await)
+            futures::future::join(injector(1).run(&world), injector(2).run(&world)).await;
         }
         _ => injector(1).run(&world).await,
     }

@@ -5,7 +5,7 @@
 //! `core/tree`. This module has the local part: the connection, its unanswered writes, its waiting
 //! reads and its watches. Steps 4, 9 and 10 in the path of a write. It guarantees: first-in
 //! first-out per session (`handle.rs`); an event of zxid z leaves before any reply that shows state
-//! >= z (`outbox.rs`, `deliver.rs`); replies are created on the node to which the session is
+//! z or later (`outbox.rs`, `deliver.rs`); replies are created on the node to which the session is
 //! attached.
 //!
 //! Not here: wire formats (`protocol/`), consensus (`server/raft/src/`), any decision about
