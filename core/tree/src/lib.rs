@@ -72,7 +72,6 @@ mod renamed;
 
 #[cfg(feature = "mutants")]
 pub use types::mutants;
-#[expect(deprecated, reason = "these are the old names")]
 pub use {command::RecipeOrder, renamed::*};
 pub use {
     state::{

@@ -3,7 +3,7 @@
 //!
 //! `quorate monitoring` prints the rules and the dashboard. The dashboard has a panel for every
 //! metric, so a new metric appears in it by itself. Not here: the values of the metrics
-//! (`server/node/src/metrics.rs`).
+//! (`server/node/src/metrics/export.rs`).
 
 pub mod alerts;
 pub mod dashboard;

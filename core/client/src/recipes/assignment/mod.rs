@@ -10,7 +10,7 @@
 //! let worker = orders.member("w1").zone("a").join().await?;
 //! while let Some(order) = worker.next().await? {
 //!     match order.kind {
-//!         OrderKind::Acquire => println!("begin with {} in epoch {}", order.partition, order.epoch),
+//!         OrderKind::Acquire => println!("begin {}, epoch {}", order.partition, order.epoch),
 //!         OrderKind::Release | OrderKind::Lost => println!("stop working on {}", order.partition),
 //!     }
 //!     worker.confirm(&order).await?;

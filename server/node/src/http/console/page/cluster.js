@@ -64,7 +64,7 @@ export function start(screen) {
     const certificates = (numbers.get('cert_expiry_timestamp_seconds') ?? []).map(({ labels, value }) => {
       const left = value * 1000 - Date.now()
       const text = left > 0 ? `valid for ${duration(left)}` : 'expired'
-      return [name(Object.values(labels).join(' ')), badge(text, left > 30 * 86_400_000 ? 'good' : 'bad')]
+      return [name(labels.listener), badge(text, left > 30 * 86_400_000 ? 'good' : 'bad')]
     })
 
     screen.show(
