@@ -141,8 +141,7 @@ impl Starting {
         let Self { node, identity, peers } = self;
         let context = &node.context;
         if let Some(identity) = identity {
-            // Boxed, so that callers need no higher `recursion_limit` for its deeply nested type.
-            Box::pin(context.clone().resume(identity)).await?;
+            context.clone().resume(identity).await?;
             context.starting.store(false, Ordering::Relaxed);
         }
 

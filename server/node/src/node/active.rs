@@ -167,7 +167,8 @@ impl NodeContext {
             host.keep_compiled(Arc::new(engine::Compiled::new(self.seams.disk.clone(), dir)));
         }
         let recipes: Arc<dyn quorate_tree::recipe::Recipes> = Arc::new(host);
-        let handle = self.open_consensus(&identity, delivery, recipes.clone()).await?;
+        // Boxed, so that callers need no higher `recursion_limit` for its deeply nested type.
+        let handle = Box::pin(self.open_consensus(&identity, delivery, recipes.clone())).await?;
 
         let contact = Arc::new(Contact::new(self.seams.clock.clone()));
         let reader =
