@@ -772,7 +772,7 @@ fn bad_input_is_refused_by_name() {
     };
 
     let long = "k".repeat(201);
-    bad(&["lock", "run", "a/b", "--", "true"], "holds '/'");
+    bad(&["lock", "run", "a/b", "--", "true"], "contains '/'");
     bad(&["lock", "run", &long, "--", "true"], "201 bytes, limit 200");
     bad(&["lock", "run", "", "--", "true"], "not empty");
     bad(&["lock", "run", "a", "--also", "a", "--", "true"], "named twice");
@@ -785,7 +785,7 @@ fn bad_input_is_refused_by_name() {
     bad(&["semaphore", "run", "a", "--permits", "0", "--", "true"], "1 to 1000000000");
     bad(&["barrier", "wait", "a", "--parties", "0"], "1 to 10000");
     bad(&["queue", "put", "a", &"m".repeat(70_000)], "limit 32768");
-    bad(&["group", "join", "a", "--id", "w/1"], "holds '/'");
+    bad(&["group", "join", "a", "--id", "w/1"], "contains '/'");
     bad(&["call", "counter", "nothing"], "no such method");
     bad(&["call", "counter", "add", "{"], "not JSON");
     bad(&["call", "counter", "add", r#"{"key":"a","more":1}"#], "unknown argument `more`");

@@ -307,7 +307,13 @@ fn the_prompt_of_dev_kills_pauses_and_restarts_nodes() {
             quorate(&address(node), &["cluster", "status", "-o", "json", "--timeout", "2s"]);
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     };
-    let leader = status(1)["leader"].as_u64().expect("it is ready");
+
+    // One request for the status can time out on a busy machine.
+    let mut leader = 0;
+    wait("a node leads", || {
+        leader = status(1)["leader"].as_u64().unwrap_or(0);
+        leader != 0
+    });
     let next = leader % 3 + 1;
     assert!(terminal.command("leader").contains(&format!("node {leader} leads, term ")));
     assert!(
