@@ -79,7 +79,8 @@ impl Hosts {
         command
     }
 
-    /// Runs a line and returns its output. Nodes keep running; all other commands must succeed.
+    /// Runs a line and returns its standard output. Nodes keep running; all other commands must
+    /// succeed.
     fn types(&mut self, host: &str, line: &str) -> String {
         let mut command = self.command(host, line);
         if line.starts_with("quorate serve") {
@@ -98,10 +99,10 @@ impl Hosts {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let output = command.output().expect("runs");
-            let errors = String::from_utf8_lossy(&output.stderr).into_owned();
             if output.status.success() {
-                return String::from_utf8_lossy(&output.stdout).into_owned() + &errors;
+                return String::from_utf8_lossy(&output.stdout).into_owned();
             }
+            let errors = String::from_utf8_lossy(&output.stderr);
             assert!(Instant::now() < deadline, "{line}: {errors}\n{}", self.logs());
             sleep(Duration::from_millis(100));
         }

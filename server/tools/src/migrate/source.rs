@@ -384,7 +384,9 @@ mod tests {
         assert!(
             why(with_acl("world", "anyone"), &format!("/{}", "x".repeat(5000))).contains("5001")
         );
-        assert!(why(with_acl("world", "anyone"), "/zookeeper/a").contains("servers' own"));
+        assert!(
+            why(with_acl("world", "anyone"), "/zookeeper/a").contains("belongs to the servers")
+        );
         let large = Znode {
             data: Some(vec![0; limits::DATA_MAX_BYTES + 1].into()),
             ..with_acl("world", "anyone")
