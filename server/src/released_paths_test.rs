@@ -49,3 +49,6 @@ use crate::{
     },
     signature as _, standard as _, testing as _, tls as _, traces as _, zoo_cfg as _,
 };
+
+// The variants of renamed enums can still be imported through the old names.
+use {quorate_seam::LaneKind::Thread as _, quorate_tree::RecipeOrder::Suspend as _};

@@ -30,6 +30,6 @@ pub use worker::{Closed, Worker, WorkerKind};
 #[deprecated(since = "0.2.0", note = "renamed to `Worker`")]
 pub type Lane<J> = Worker<J>;
 
-/// The name of [`WorkerKind`] in 0.1.0.
-#[deprecated(since = "0.2.0", note = "renamed to `WorkerKind`")]
-pub type LaneKind = WorkerKind;
+/// Deprecated: the name of [`WorkerKind`] in 0.1.0. A type alias would warn, but would break
+/// `use LaneKind::*`.
+pub use WorkerKind as LaneKind;
