@@ -107,7 +107,8 @@ async fn keep_for(
         getppid().ok_or_else(|| Failure::failed("the process that started this one is gone"))?;
     let job = getpgid(Some(parent)).map_err(io::Error::from)?;
     let child = started(command.process_group(0))?;
-    connection.started(child).await?;
+    // This fails if the parent was killed just now. The keeper must stay, and kill the command.
+    let _ = connection.started(child).await;
 
     let mut keeper = Keeper {
         parent,
@@ -360,6 +361,18 @@ mod tests {
         // The first signal decides how the command ends.
         group.send(Signal::TERM);
         command.wait().expect("ours").signal() == Some(Signal::KILL.as_raw())
+    }
+
+    #[tokio::test]
+    async fn a_command_is_killed_if_the_parent_ends_while_it_starts() {
+        let (parent, connection) = connect(u64::MAX).await;
+        drop(parent);
+        let mut command = process::Command::new("sleep");
+        command.arg("600");
+
+        let signals = Signals::install().expect("the handlers");
+        let end = keep_for(connection, command, signals).await.expect("the keeper stays");
+        assert_eq!(ExitStatus::from_raw(end.status).signal(), Some(Signal::KILL.as_raw()));
     }
 
     #[tokio::test]
