@@ -88,9 +88,11 @@ pub struct Timing {
     /// Time between two heartbeats of a leader. A heartbeat is left out if replication has sent a
     /// request in the meantime.
     pub heartbeat_ms: u64,
-    /// Shortest silence of the leader after which a follower starts an election.
+    /// Shortest silence of the leader after which a follower starts an election. It is enough if a
+    /// majority agrees that the leader doesn't answer at all.
     pub election_min_ms: u64,
-    /// Longest such silence; also the leader lease, during which other candidates are refused.
+    /// The leader's lease, during which other candidates are refused otherwise. An election then
+    /// follows after a random time between the two values.
     pub election_max_ms: u64,
 }
 

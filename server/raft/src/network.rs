@@ -62,6 +62,8 @@ pub(super) mod kind {
     pub(crate) const FORWARD: u32 = 8;
     /// The answer that refuses a line; it contains a sentence.
     pub(crate) const REFUSED: u32 = 9;
+    /// Asks whether the leader of a term is silent for the receiver. Version 0.1.0 refuses it.
+    pub(crate) const SILENCE: u32 = 10;
 }
 
 /// Returns a frame that is answered, if its kind has answers.

@@ -92,7 +92,8 @@ pub enum OpenError {
 /// A new node waits for [`Handle::initialize`] or for a leader.
 pub async fn open(options: Options) -> Result<Handle, OpenError> {
     let identity = options.identity;
-    let config = Arc::new(config(options.timing).map_err(|e| OpenError::Options(e.to_string()))?);
+    let timing = options.timing;
+    let config = Arc::new(config(timing).map_err(|e| OpenError::Options(e.to_string()))?);
     if identity.cluster == 0 || identity.id.0 == 0 {
         return Err(OpenError::Options(format!("identity {identity:?}; neither number may be 0")));
     }
@@ -153,13 +154,15 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         );
     }
 
-    service.attach(server::Node::new(
+    let node = Arc::new(server::Node::new(
         raft.clone(),
         peers.clone(),
         store.clone(),
         published.clone(),
         random.next_u64(),
     ));
+    service.attach(node.clone());
+
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
     let lost = watch::Sender::new(0);
     let changes = Arc::default();
@@ -181,7 +184,8 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         changes,
         tasks: Mutex::default(),
     };
-    let tasks = spawn_tasks(&inner, leadership_tx, policy);
+    let mut tasks = spawn_tasks(&inner, leadership_tx, policy);
+    tasks.push(tokio::spawn(node.watch_leader(timing)));
     *inner.tasks.lock() = tasks;
     Ok(Handle { inner: Arc::new(inner) })
 }

@@ -38,6 +38,7 @@ use crate::{
 mod disk_space;
 mod openraft_suite;
 mod power_cuts;
+mod silence;
 mod storage;
 
 const CLUSTER: u128 = 0xc1;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use quorate_client::admin::Admin;
+use quorate_client::{Client, admin::Admin};
 use quorate_torture::cluster::{Cluster, NODES};
 use tokio::time::{Instant, sleep};
 
@@ -117,6 +117,41 @@ async fn no_command_stops_nodes_of_05db317() -> Result<()> {
 
     let check = String::from_utf8(run(&cluster, dir.path(), "check")?.stdout)?;
     ensure!(check.contains("finish the upgrade"), "{check}");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs ../shared/released"]
+async fn a_silent_leader_is_replaced_whichever_nodes_run_05db317() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = mixed_cluster("05db317", dir.path()).await?;
+
+    // The followers are an old and a new node, and then two old ones.
+    for leader in [2, 0] {
+        write_while_leader_is_silent(&cluster, dir.path(), leader).await?;
+    }
+
+    // Two new nodes follow an old one.
+    cluster.kill(1)?;
+    cluster.set_binary(1, Path::new(NEW));
+    cluster.restart_killed()?;
+    write_while_leader_is_silent(&cluster, dir.path(), 2).await?;
+    cluster.check_alive()
+}
+
+/// Lets a node lead, stops it, and writes through the next one.
+async fn write_while_leader_is_silent(cluster: &Cluster, dir: &Path, leader: usize) -> Result<()> {
+    succeed(cluster, dir, &format!("cluster transfer {}", leader + 1)).await?;
+    let builder = Client::builder().timeout(TIMEOUT).operation_timeout(TIMEOUT);
+    let client = builder.connect(&cluster.endpoint((leader + 1) % NODES)).await?;
+    client.ensure_path("/written").await?;
+
+    cluster.pause(leader)?;
+    let written = client.set("/written", "while the leader is silent").await;
+    cluster.resume(leader)?;
+
+    written?;
+    client.close().await;
     Ok(())
 }
 
