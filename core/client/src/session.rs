@@ -49,6 +49,7 @@ mod watches;
 
 pub use calls::IN_FLIGHT_MAX;
 use calls::{Calls, FRAME_MAX_REQUESTS, closed, pending};
+pub(crate) use connection::CLIENT_NAME;
 use connection::{Connection, Identity, Link};
 use parked::ParkedCalls;
 pub(crate) use request::Request;

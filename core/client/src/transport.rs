@@ -12,7 +12,7 @@
 //! pauses.
 //!
 //! Not here: decisions. The session (`session.rs`) decides when to connect, what to send and what a
-//! reply means.
+//! reply means. The check whether the node has gone silent is in `transport/silence.rs`.
 
 use std::{
     collections::HashMap,
@@ -46,7 +46,7 @@ use tokio_util::codec::Framed;
 
 use crate::{
     session::{Action, Call, Config, Done, Entropy, Output, Request, Session, State, WatchRequest},
-    transport::{mailbox::TaskKey, queue::Queue, socket::Socket},
+    transport::{mailbox::TaskKey, queue::Queue, silence::SilenceCheck, socket::Socket},
     types::{
         error::Error,
         hosts::{Hosts, UNIX},
@@ -60,6 +60,7 @@ mod clock;
 mod grpc;
 pub(crate) mod mailbox;
 pub(crate) mod queue;
+mod silence;
 mod socket;
 pub use clock::{BootClock, Clock};
 #[cfg(feature = "admin")]
@@ -275,6 +276,8 @@ enum Wake {
     Dialed(io::Result<Box<dyn Io>>),
     Frame(Option<io::Result<Received>>),
     Writable,
+    /// The connected node was compared with others; with the host to move to, if there is one.
+    Compared(Option<String>),
     Time,
 }
 
@@ -318,6 +321,7 @@ impl Driver {
         let mut handles_left = true;
         let mut armed = u64::MAX;
         let mut failures = Failures::default();
+        let mut silence = SilenceCheck::Idle;
         let timer = sleep_until(Instant::now());
         tokio::pin!(timer);
 
@@ -346,8 +350,14 @@ impl Driver {
 
             let now = shared.clock.now_ms();
             let full = wire.fill_output(&mut session, now);
+            match &mut wire {
+                Wire::Up(framed) if session.awaits_echoing_node() => {
+                    silence.advance(now, framed.write_buffer_mut(), session.hosts(), &connector);
+                }
+                _ => silence = SilenceCheck::Idle,
+            }
 
-            let wake_at = session.wake_at(now);
+            let wake_at = session.wake_at(now).min(silence.wake_at());
             if wake_at < armed {
                 armed = wake_at;
                 timer
@@ -359,6 +369,7 @@ impl Driver {
                     if taken { Wake::Commands } else { Wake::NoHandles }
                 }
                 wake = poll_fn(|cx| wire.poll(cx, full)) => wake,
+                other = poll_fn(|cx| silence.poll(cx)) => Wake::Compared(other),
                 () = &mut timer, if armed != u64::MAX => Wake::Time,
             };
 
@@ -379,6 +390,7 @@ impl Driver {
                 }
                 Wake::Frame(Some(Ok(frame))) => {
                     failures = Failures::default();
+                    silence = SilenceCheck::Idle;
                     let results = session.receive_frame(now, frame);
                     update_shared(&session, &shared);
                     mailbox.deliver(results.map(|(call, done)| (call, Ok(done))));
@@ -391,6 +403,11 @@ impl Driver {
                     wire = Wire::None;
                     session.disconnected(now, "the server closed the connection");
                 }
+                Wake::Compared(Some(other)) => {
+                    silence = SilenceCheck::Idle;
+                    session.move_to(now, &other);
+                }
+                Wake::Compared(None) => silence.compared(now),
                 Wake::Writable => {}
                 Wake::Time => armed = u64::MAX,
             }

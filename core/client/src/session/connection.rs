@@ -15,6 +15,9 @@ use super::{
 };
 use crate::types::{error::Error, hosts::Hosts};
 
+/// How this client names itself to a node.
+pub(crate) const CLIENT_NAME: &str = concat!("quorate-rust/", env!("CARGO_PKG_VERSION"));
+
 /// How long the first attempt at each host may take, with the TLS handshake, in ms.
 const DIAL_FIRST_MS: u64 = 2_000;
 
@@ -52,6 +55,8 @@ pub(super) struct Up {
     pub(super) next_ping: u64,
     /// Number and send time, oldest first.
     pub(super) pings: VecDeque<(u64, u64)>,
+    /// Whether the node answers echoes.
+    pub(super) echoes: bool,
 }
 
 /// What identifies the session to the cluster.
@@ -90,6 +95,26 @@ impl<C: Call> Session<C> {
     pub(crate) fn disconnected(&mut self, now: u64, why: &str) {
         if !matches!(self.connection.link, Link::Off | Link::Waiting { .. }) {
             let wait = self.hosts_failed(why);
+            self.drop_connection(now, wait);
+        }
+    }
+
+    /// Whether a request or a ping is unanswered, at a node that can show by an echo that it is
+    /// alive.
+    pub(crate) fn awaits_echoing_node(&self) -> bool {
+        let Link::Up(up) = &self.connection.link else { return false };
+        up.echoes && (!up.pings.is_empty() || self.calls.free.len() < self.calls.slots.len())
+    }
+
+    pub(crate) fn hosts(&self) -> &Hosts {
+        &self.connection.hosts
+    }
+
+    /// Drops the connection to a node that was found silent, and connects to `other`.
+    pub(crate) fn move_to(&mut self, now: u64, other: &str) {
+        if matches!(self.connection.link, Link::Up(_)) {
+            let wait = self.hosts_failed("it has stopped answering");
+            self.connection.hosts.select(other);
             self.drop_connection(now, wait);
         }
     }
@@ -144,7 +169,7 @@ impl<C: Call> Session<C> {
         };
         v1::Hello {
             protocol: PROTOCOL,
-            client: concat!("quorate-rust/", env!("CARGO_PKG_VERSION")).into(),
+            client: CLIENT_NAME.into(),
             last_zxid: self.last_zxid.0,
             kind: Some(kind),
             credentials: self.config.credentials.iter().map(credential).collect(),
@@ -274,8 +299,12 @@ impl<C: Call> Session<C> {
         self.connection.hosts.learn(welcome.endpoints);
         // An attach does not extend the session, so a ping follows at once: its answer moves the
         // deadline.
-        self.connection.link =
-            Link::Up(Up { alive_at: hello_at, next_ping: now, pings: VecDeque::new() });
+        self.connection.link = Link::Up(Up {
+            alive_at: hello_at,
+            next_ping: now,
+            pings: VecDeque::new(),
+            echoes: welcome.echoes,
+        });
 
         let mut again: Vec<u64> = Vec::new();
         for slot in 0..self.calls.slots.len() {

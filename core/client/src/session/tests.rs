@@ -74,6 +74,7 @@ fn welcome(last_seq: u64) -> v1::ServerFrame {
         cluster: Bytes::from_static(b"0123456789abcdef"),
         server: String::new(),
         endpoints: Vec::new(),
+        echoes: false,
     };
     v1::ServerFrame { welcome: Some(welcome), ..Default::default() }
 }

@@ -244,6 +244,16 @@ impl Hosts {
         &self.all[self.at % self.all.len()]
     }
 
+    /// The other hosts, in the order in which they would be tried.
+    pub(crate) fn others(&self) -> impl Iterator<Item = &str> {
+        (1..self.all.len()).map(|step| self.all[(self.at + step) % self.all.len()].as_str())
+    }
+
+    /// Makes this host the current one.
+    pub(crate) fn select(&mut self, host: &str) {
+        self.at = self.all.iter().position(|known| known == host).unwrap_or(self.at);
+    }
+
     /// Resets the count of failures after a connection worked.
     pub(crate) fn succeeded(&mut self) {
         self.failures = 0;

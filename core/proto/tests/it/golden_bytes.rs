@@ -314,6 +314,7 @@ fn frames() -> Vec<(&'static str, String)> {
         watches: vec![v1::WatchOrder::default()],
         unwatch: vec![1, 300],
         acked: 5,
+        echo: false,
     };
     let welcome = v1::Welcome {
         session: 1,
@@ -325,6 +326,7 @@ fn frames() -> Vec<(&'static str, String)> {
         cluster: bytes(b"c"),
         server: "0.1".into(),
         endpoints: vec!["a:1".into()],
+        echoes: false,
     };
     let goodbye = v1::Goodbye { code: -1006, message: "m".into(), endpoints: vec!["b:2".into()] };
     let server = v1::ServerFrame {

@@ -186,6 +186,7 @@ impl Native {
             cluster: handle.cluster().to_be_bytes().to_vec().into(),
             server: env!("CARGO_PKG_VERSION").into(),
             endpoints: handle.client_addresses(),
+            echoes: true,
         };
         v1::ServerFrame { welcome: Some(welcome), ..Default::default() }
     }
@@ -305,6 +306,9 @@ impl Native {
             }
         } else if frame.ping != 0 {
             connection.outbox.push(Out::Pong(frame.ping));
+        }
+        if frame.echo {
+            connection.outbox.push(Out::Echo);
         }
 
         let mut requests = Requests {
@@ -594,6 +598,7 @@ impl Outgoing {
                 Out::Notice(notice) => {
                     frame.notices.push(notice.into());
                 }
+                Out::Echo => frame.echo = true,
                 // A frame has only one pong: the next one begins a new frame.
                 Out::Pong(number) => {
                     frame.pong = number;

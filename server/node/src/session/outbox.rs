@@ -164,6 +164,8 @@ pub enum Out {
     Notice(Notice),
     /// The answer to a ping, with its number.
     Pong(u64),
+    /// Shows a client of the native protocol that this node is alive.
+    Echo,
     /// The last message before the connection is closed.
     Goodbye {
         /// The reason.
@@ -178,7 +180,7 @@ impl Out {
     pub fn weight(&self) -> usize {
         let body = match self {
             Out::Written { result: Ok(Reply::Called(Ok(reply))), .. } => reply.len(),
-            Out::Written { .. } | Out::Pong(_) | Out::Goodbye { .. } => 0,
+            Out::Written { .. } | Out::Pong(_) | Out::Echo | Out::Goodbye { .. } => 0,
             Out::Answered { result: Ok(answer), .. } => answer_weight(answer),
             Out::Answered { .. } => 0,
             Out::Nodes(nodes) => nodes.values.capacity() + nodes.answers.capacity() * MESSAGE_BYTES,

@@ -21,7 +21,7 @@ const BASIC: &[u8] = include_bytes!("../../../../plugins/host/tests/guests/basic
 /// Maximum simulated time; every test here takes only seconds.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-async fn world(seed: u64) -> Arc<World> {
+pub(crate) async fn world(seed: u64) -> Arc<World> {
     let cluster = Arc::new(Cluster::new(seed, 3));
     cluster.begin().await.expect("the cluster is created");
     Arc::new(World {
@@ -34,18 +34,18 @@ async fn world(seed: u64) -> Arc<World> {
 }
 
 /// Returns a client of a single node, on a host of its own.
-async fn client_of(world: &World, at: usize, host: &str, session: Duration) -> Client {
+pub(crate) async fn client_of(world: &World, at: usize, host: &str, session: Duration) -> Client {
     let target = world.cluster.target(std::iter::once(at));
     world.builder(host, at as u64).timeout(session).connect(&target).await.expect("connects")
 }
 
-async fn others(world: &World) -> (usize, usize, usize) {
+pub(crate) async fn others(world: &World) -> (usize, usize, usize) {
     world.cluster.wait_leader().await.expect("leads");
     let leader = world.cluster.leader().expect("leads");
     (leader, (leader + 1) % 3, (leader + 2) % 3)
 }
 
-async fn end(world: &World) {
+pub(crate) async fn end(world: &World) {
     for at in 0..3 {
         world.cluster.end(at, End::Kill).await;
     }

@@ -276,7 +276,7 @@ impl Table {
     }
 
     /// The owner of a key's partition; `None` while it has none. Keys belong to the partitions that
-    /// Kafka's producers choose for them.
+    /// Kafka's Java producer chooses for them.
     ///
     /// Errors: `NotFound`: there is no such resource.
     pub fn owner(&self, resource: &str, key: &[u8]) -> Result<Option<Owner>> {

@@ -78,7 +78,11 @@ impl<'a> Driver<'a> {
                 }
             }
             // A ZooKeeper connection asks for none of these messages.
-            Out::Nodes(_) | Out::Watch { .. } | Out::Completed { .. } | Out::Notice(_) => {}
+            Out::Nodes(_)
+            | Out::Watch { .. }
+            | Out::Completed { .. }
+            | Out::Notice(_)
+            | Out::Echo => {}
             Out::Pong(_) => {
                 let zxid = self.floor.max(self.applied);
                 self.floor = zxid;
