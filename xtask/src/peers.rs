@@ -11,6 +11,8 @@
 
 mod clusters;
 pub(crate) mod compare;
+mod failover;
+mod footprint;
 mod loads;
 mod tables;
 
@@ -19,7 +21,6 @@ use std::{
     fs,
     io::Write,
     path::PathBuf,
-    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
@@ -30,6 +31,12 @@ use crate::{packages::free_ports, sdk, step, zookeeper};
 use clusters::Cluster;
 use loads::{LOADS, Load, Part, Side, System};
 use tables::{Reports, median};
+
+/// After how many ticks of 2 s ZooKeeper gives up a silent node, in its sample configuration.
+const SYNC_LIMIT_USUAL: u32 = 5;
+
+/// The same for clusters that are stopped while other systems are measured.
+const SYNC_LIMIT_FOR_PAUSES: u32 = 60;
 
 /// Arguments of `cargo xtask peers`.
 #[derive(Debug, clap::Args)]
@@ -47,6 +54,9 @@ pub(crate) struct Args {
     /// Number of sessions to hold on one node, with ten watches each; 0 skips this part.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(0..=20_000))]
     sessions: u32,
+    /// Number of znodes or keys with which the memory of a node is measured.
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(200_000..))]
+    znodes: u32,
     /// The parts to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Part::value_variants().to_vec())]
     parts: Vec<Part>,
@@ -84,6 +94,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.parts.contains(&Part::Failover) {
         tables += &comparison.failover()?;
     }
+    if args.parts.contains(&Part::Footprint) {
+        tables += &comparison.footprint()?;
+    }
     if args.parts.contains(&Part::Recipes) {
         tables += &comparison.recipes()?;
     }
@@ -104,14 +117,20 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
+    /// Starts a cluster with the usual settings.
     fn start(&self, system: System, nodes: u16) -> Result<Cluster> {
+        self.start_with(system, nodes, SYNC_LIMIT_USUAL)
+    }
+
+    /// Starts a cluster. `sync_limit` is ZooKeeper's setting of that name.
+    fn start_with(&self, system: System, nodes: u16, sync_limit: u32) -> Result<Cluster> {
         let data = self.home.join(format!("data-{system:?}").to_lowercase());
         let base = self.args.base_port;
         let addresses = |first| {
             (1..=nodes).map(|node| format!("127.0.0.1:{}", base + first + node)).collect::<Vec<_>>()
         };
         match system {
-            System::ZooKeeper => Cluster::zookeeper(&self.program, &data, nodes, base),
+            System::ZooKeeper => Cluster::zookeeper(&self.program, &data, nodes, base, sync_limit),
             System::Etcd => Cluster::etcd(&self.program, &data, &addresses(30), &addresses(40)),
             System::Quorate => Cluster::quorate(&self.program, &data, nodes, &[]),
             System::Baseline => Cluster::quorate(
@@ -167,7 +186,7 @@ impl Comparison<'_> {
         for (system, side) in
             all_sides.map(|side| (side.system(), side)).collect::<BTreeMap<_, _>>()
         {
-            let mut cluster = self.start(system, 3)?;
+            let mut cluster = self.start_with(system, 3, SYNC_LIMIT_FOR_PAUSES)?;
             // Only a JVM gets faster with time.
             let seconds = if system == System::ZooKeeper { self.args.warm_up } else { 1 };
             for load in ["put", "get"] {
@@ -205,36 +224,6 @@ impl Comparison<'_> {
             _ => tables::comparison(*part, &reports),
         };
         Ok(parts.iter().map(table).collect())
-    }
-
-    /// Measures the longest time without an acknowledged write while the leader is killed, on a new
-    /// cluster each time.
-    fn failover(&self) -> Result<String> {
-        let mut sides: Vec<Side> =
-            Part::Failover.sides().iter().copied().filter(|side| self.has(*side)).collect();
-        let mut gaps: BTreeMap<Side, Vec<f64>> = BTreeMap::new();
-
-        for _ in 0..self.args.rounds {
-            for &side in &sides {
-                // etcd answers a write that was forwarded to the killed leader only after its own
-                // timeout of seconds.
-                let timeout = if side == Side::Etcd { "200ms" } else { "60s" };
-                let flags = format!("put --clients 1 --seconds 7 --keep --timeout {timeout}");
-                let cluster = self.start(side.system(), 3)?;
-                if side.system() >= System::Quorate {
-                    cluster.wait_until_idle()?;
-                }
-                let report =
-                    cluster.bench_failover(side.protocol(), &flags, Duration::from_secs(4))?;
-                self.store(side, 3, &flags, &report)?;
-                let gap_us =
-                    report["longest_gap_us"].as_f64().context("this binary reports no gaps")?;
-                gaps.entry(side).or_default().push(gap_us / 1e3);
-            }
-            sides.reverse();
-        }
-
-        Ok(tables::gaps(&gaps))
     }
 
     /// Measures the CPU time of a node for calls of recipes and for plain writes under the same
@@ -321,6 +310,8 @@ pub(crate) fn verify() -> Result<()> {
             "`quorate bench {load}`: {report}"
         );
     }
+    let paced = cluster.bench("etcd", "put --clients 3 --rate 100 --count 30")?;
+    ensure!(paced["ops"] == 30 && paced["failed"] == 0, "`quorate bench put --rate`: {paced}");
     ensure!(cluster.bench("etcd", "queue").is_err(), "etcd has no queues, but the load ran");
     Ok(())
 }

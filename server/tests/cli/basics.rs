@@ -687,6 +687,8 @@ fn an_invalid_migration_or_benchmark_is_refused() {
         2,
         &["digest:USER:PASSWORD"],
     );
+    refused(&["bench", "lock", "--rate", "100"], 2, &["put, get, create and mixed"]);
+    refused(&["bench", "put", "--rate", "10"], 2, &["--clients 10 or fewer"]);
     refused(&["bench", "hold"], 2, &["--protocol zookeeper"]);
     refused(&["bench", "get", "--local", "--linearizable"], 2, &["--linearizable"]);
 }

@@ -208,6 +208,11 @@ fn every_load_is_measured() {
         {
             scope.spawn(|| measured(load, &cluster.json(&[&["bench", load], &tiny[..]].concat())));
         }
+        for protocol in [&port[..], &[]] {
+            let paced = [&["bench", "put", "--rate", "100"], protocol, &tiny].concat();
+            let cluster = &cluster;
+            scope.spawn(move || measured("put", &cluster.json(&paced)));
+        }
         for load in ["hold", "get", "lock"] {
             scope.spawn(|| {
                 measured(load, &cluster.json(&[&["bench", load], &port[..], &tiny].concat()))

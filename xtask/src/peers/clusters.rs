@@ -96,7 +96,13 @@ impl Cluster {
     }
 
     /// Starts the original ZooKeeper on ports from `base` on.
-    pub(super) fn zookeeper(client: &Path, data: &Path, nodes: u16, base: u16) -> Result<Self> {
+    pub(super) fn zookeeper(
+        client: &Path,
+        data: &Path,
+        nodes: u16,
+        base: u16,
+        sync_limit: u32,
+    ) -> Result<Self> {
         let mut cluster = Self::empty(client, data)?;
         for node in 1..=nodes {
             let dir = data.join(node.to_string());
@@ -104,9 +110,8 @@ impl Cluster {
             fs::create_dir_all(&dir)?;
             fs::write(dir.join("myid"), node.to_string())?;
 
-            // The limits are longer than the nodes are stopped while other systems are measured.
             let mut config = format!(
-                "tickTime=2000\ninitLimit=60\nsyncLimit=60\ndataDir={}\nclientPort={port}\n\
+                "tickTime=2000\ninitLimit=60\nsyncLimit={sync_limit}\ndataDir={}\nclientPort={port}\n\
                  clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
                 dir.display()
             );
@@ -234,39 +239,26 @@ impl Cluster {
         signal("KILL", self.nodes.remove(at).pid)
     }
 
-    /// Runs `quorate bench` through one follower, and kills the leader `after` its start. Returns
-    /// the report.
-    pub(super) fn bench_failover(
-        mut self,
-        protocol: &str,
-        flags: &str,
-        after: Duration,
-    ) -> Result<Value> {
-        let leader = self
+    /// Removes the leader from the nodes that clients know, and all followers but one. With
+    /// `through_leader` all stay, and the leader comes first. Returns the leader's process id.
+    pub(super) fn aim_clients(&mut self, through_leader: bool) -> Result<u32> {
+        let at = self
             .nodes
             .iter()
             .position(|node| node.leads() == Some(true))
             .context("there is no leader")?;
-        let leader = self.nodes.remove(leader).pid;
-        self.nodes.truncate(1);
+        self.nodes.swap(0, at);
+        let leader = self.nodes[0].pid;
 
-        let started = Instant::now();
-        let (report, killed) = thread::scope(|scope| {
-            let bench = scope.spawn(|| self.bench(protocol, flags));
-            thread::sleep(after);
-            let killed = signal("KILL", leader);
-            (bench.join().expect("measuring doesn't panic"), killed)
-        });
-        let report = killed.and(report)?;
+        if !through_leader {
+            self.nodes.drain(..self.nodes.len() - 1);
+        }
+        Ok(leader)
+    }
 
-        // Everything but the measurement could have come before it.
-        let latest_start =
-            started.elapsed().as_secs_f64() - report["seconds"].as_f64().context("no duration")?;
-        ensure!(
-            latest_start < after.as_secs_f64(),
-            "the leader may have been killed before the measurement began"
-        );
-        Ok(report)
+    /// Returns the directory with the data of all nodes.
+    pub(super) fn data(&self) -> &Path {
+        &self.data
     }
 
     /// Runs `quorate bench`, and returns its report.
@@ -303,7 +295,8 @@ fn cpu_seconds(pid: u32) -> Result<f64> {
     Ok(fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
 }
 
-fn signal(name: &str, pid: u32) -> Result<()> {
+/// Sends a signal to a process.
+pub(super) fn signal(name: &str, pid: u32) -> Result<()> {
     let status = Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]).status()?;
     ensure!(status.success(), "the node with process id {pid} has exited");
     Ok(())

@@ -18,8 +18,10 @@ pub(super) enum Part {
     Locks,
     /// One follower of each cluster has failed.
     Degraded,
-    /// How long writes stop when the leader is killed.
+    /// How long writes stop when the leader is killed or goes silent.
     Failover,
+    /// Memory of a node, and latency at a fixed rate while snapshots are taken.
+    Footprint,
     /// CPU time of Quorate for calls of recipes, and for its first start.
     Recipes,
     /// Sessions and watches that are only kept open.
@@ -33,7 +35,7 @@ impl Part {
         match self {
             Port => &[Side::Port, Side::ZooKeeper, Side::Etcd, Side::BaselinePort],
             Native | Degraded => &[Side::Native, Side::ZooKeeper, Side::Etcd, Side::Baseline],
-            Self::Failover => &[Side::Native, Side::ZooKeeper, Side::Etcd],
+            Self::Failover | Self::Footprint => &[Side::Native, Side::ZooKeeper, Side::Etcd],
             Client => &[Side::Native, Side::Port],
             Locks => &[Side::Native, Side::Port, Side::ZooKeeper, Side::Etcd, Side::Baseline],
             Self::Recipes | Self::Hold => &[],

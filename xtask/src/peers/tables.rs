@@ -101,21 +101,25 @@ pub(super) fn cpu_times(part: Part, reports: &Reports) -> String {
     table
 }
 
-/// Returns a table of the gaps in each round, in ms.
-pub(super) fn gaps(gaps: &BTreeMap<Side, Vec<f64>>) -> String {
-    let row = |(side, rounds): (&Side, &Vec<f64>)| {
+/// Returns a table of the gaps in each round, in ms, with a row for each kind of failure.
+pub(super) fn gaps(failures: &[(&str, BTreeMap<Side, Vec<f64>>)]) -> String {
+    let cell = |rounds: &Vec<f64>| {
         let [shortest, longest] =
             [f64::min, f64::max].map(|pick| rounds.iter().copied().fold(f64::NAN, pick));
-        format!(
-            "| {} | {:.0} | {shortest:.0} | {longest:.0} |\n",
-            side.name(),
-            median(rounds.clone())
-        )
+        format!(" {:.0} ({shortest:.0} to {longest:.0}) |", median(rounds.clone()))
     };
-    let rows: String = gaps.iter().map(row).collect();
-    format!(
-        "\n| gap when the leader is killed, ms | median | shortest | longest |\n|---|--:|--:|--:|\n{rows}"
-    )
+
+    let sides = failures.iter().take(1).flat_map(|(_, gaps)| gaps.keys());
+    let names: Vec<_> = sides.map(|side| side.name()).collect();
+    let mut table = format!(
+        "\n| gap in ms, median and range | {} |\n|---|{}\n",
+        names.join(" | "),
+        "--:|".repeat(names.len())
+    );
+    for (name, gaps) in failures {
+        table += &format!("| {name} |{}\n", gaps.values().map(cell).collect::<String>());
+    }
+    table
 }
 
 pub(super) fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
@@ -141,8 +145,11 @@ mod tests {
 
     #[test]
     fn gaps_are_shown_with_their_range() {
-        let table = gaps(&[(Side::Etcd, vec![1200.0, 900.0, 1800.4])].into());
-        assert!(table.ends_with("| etcd | 1200 | 900 | 1800 |\n"), "{table}");
+        let table = gaps(&[("killed", [(Side::Etcd, vec![1200.0, 900.0, 1800.4])].into())]);
+        assert!(
+            table.ends_with("| etcd |\n|---|--:|\n| killed | 1200 (900 to 1800) |\n"),
+            "{table}"
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! one of etcd's own lock service.
 //!
 //! Creating is a put of a new key, without the transaction that would check that it is new. Not
-//! here: TLS, users, and reconnecting to another server.
+//! here: TLS and users.
 
 use std::{cell::RefCell, time::Instant};
 
@@ -19,6 +19,7 @@ use quorate_cli::{
 
 use super::{
     Args, Load,
+    pace::Pace,
     run::{CONNECTS_AT_ONCE, Part, Run, Tally},
 };
 
@@ -125,25 +126,42 @@ impl Etcd<'_> {
             loops.try_collect::<()>().await?;
         } else {
             part.begin().await;
-            let loops = slots
-                .map(|(client, number, slot)| self.repeat(client, run.slot(number, slot), &tally));
+            let loops =
+                slots.map(|(client, number, slot)| self.repeat(client, number, slot, &tally));
             loops.collect::<FuturesUnordered<_>>().count().await;
         }
 
         Ok(tally.into_inner())
     }
 
-    /// Reads or writes until the run ends.
-    async fn repeat(&self, client: &Client, key: String, tally: &RefCell<Tally>) {
+    /// Reads or writes until the run ends. After a failure it continues with the next server, as
+    /// etcd's own client does.
+    async fn repeat(&self, first: &Client, number: usize, slot: u32, tally: &RefCell<Tally>) {
         let run = self.run;
+        let key = run.slot(number, slot);
+        let mut pace = Pace::of(run.args, number);
+        let mut host = number;
+        let mut replacement = None;
+
         for turn in (0..10).cycle().take_while(|_| run.next()) {
-            let started = Instant::now();
+            let started = match &mut pace {
+                Some(pace) => pace.wait().await,
+                None => Instant::now(),
+            };
+
+            let client = replacement.as_ref().unwrap_or(first);
             let done = match (run.args.load, turn) {
                 (Load::Create, _) => client.put(&run.next_path(), &run.data).await,
                 (Load::Put, _) | (Load::Mixed, 9) => client.put(&key, &run.data).await,
                 _ => client.get(&key, run.args.local).await,
             };
+            let has_failed = done.is_err();
             run.record(done, started, tally);
+
+            if has_failed && run.hosts.len() > 1 {
+                host += 1;
+                replacement = Box::pin(self.connect(host)).await.ok().or(replacement);
+            }
         }
     }
 

@@ -2,15 +2,15 @@
 //! machine.
 //!
 //! The load is a closed loop: each client is one connection (spread over all nodes) with a fixed
-//! number of open requests. Failed requests are counted separately, never as operations. The limits
-//! of the machine (an fdatasync, a loopback round trip) are measured before and after, which shows
-//! whether something else disturbed the machine. CPU time and memory of the servers are read from
-//! /proc.
+//! number of open requests, or with a schedule (`pace.rs`). Failed requests are counted separately,
+//! never as operations. The limits of the machine (an fdatasync, a loopback round trip) are
+//! measured before and after, which shows whether something else disturbed the machine. CPU time
+//! and memory of the servers are read from /proc.
 //!
 //! The loads of recipes use the same client API as programs do; for comparison, there is also
 //! ZooKeeper's own lock recipe. The other loads work with all protocols. The client for ZooKeeper's
 //! protocol does so little work that the servers are measured, a real ZooKeeper included, and not
-//! the client. Not here: several benchmarking processes, open loops, verdicts.
+//! the client. Not here: several benchmarking processes, verdicts.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -27,6 +27,7 @@ mod etcd;
 mod floor;
 mod grants;
 mod native;
+mod pace;
 mod run;
 mod zookeeper;
 
@@ -103,6 +104,12 @@ pub struct Args {
     /// Open requests of each connection; a session has at most 128 writes in flight.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     outstanding: u32,
+    /// Operations per second of all clients together, instead of as many as possible. The latency
+    /// of a late operation counts from the time at which it was due. For put, get, create and
+    /// mixed.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    #[arg(conflicts_with_all = ["outstanding", "grants"])]
+    rate: Option<u32>,
     /// Number of locks, elections, queues or counters; clients are spread over them.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     keys: u32,
@@ -173,6 +180,24 @@ impl Args {
         self.warm_up.unwrap_or(if self.count.is_some() { Duration::ZERO } else { WARM_UP })
     }
 
+    /// Refuses a rate that the load can't keep.
+    fn check_rate(&self) -> Outcome {
+        let Some(rate) = self.rate else { return Ok(()) };
+        if !matches!(self.load, Load::Put | Load::Get | Load::Create | Load::Mixed) {
+            return Err(Failure::usage(
+                "--rate works with put, get, create and mixed; leave it out for this load",
+            ));
+        }
+        if rate < self.clients {
+            return Err(Failure::usage(format!(
+                "--rate {rate} is less than one operation per second for each of {} clients; use \
+                 --clients {rate} or fewer",
+                self.clients
+            )));
+        }
+        Ok(())
+    }
+
     /// Whether reads return the state of the connected server.
     fn local_reads(&self) -> bool {
         self.local || (self.protocol == Protocol::Zookeeper && !self.linearizable)
@@ -183,6 +208,7 @@ impl Args {
 ///
 /// Errors: Unreachable; Failed if no operation succeeded.
 pub fn run(globals: &Globals, args: Args) -> Outcome {
+    args.check_rate()?;
     if cfg!(debug_assertions) {
         globals.output().remark(
             "This build is not optimised, so its figures are several times too low. Measure with \

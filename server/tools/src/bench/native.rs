@@ -11,6 +11,7 @@ use quorate_client::{Client, Error, Watch, WatchItem, recipes::queue::Item};
 
 use super::{
     Args, Load,
+    pace::Pace,
     run::{CONNECTS_AT_ONCE, Part, Run, Tally},
 };
 
@@ -173,7 +174,12 @@ impl Native<'_> {
 
         let mut turn = 0u32;
         let mut started = Instant::now();
+        let mut pace = Pace::of(run.args, number);
         while run.next() {
+            if let Some(pace) = &mut pace {
+                started = Box::pin(pace.wait()).await;
+            }
+
             let done = match (run.args.load, client) {
                 (Load::Put, Some(client)) => self.put(client, &path).await,
                 (Load::Get, Some(client)) => self.get(client, &path).await,

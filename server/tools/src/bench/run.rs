@@ -109,6 +109,8 @@ pub(super) struct Run<'a> {
     pub(super) root: String,
     /// Data of each znode.
     pub(super) data: Bytes,
+    /// How long a client of ZooKeeper's protocol waits for a server before it tries the next one.
+    pub(super) silence_limit: Duration,
     /// Whether operations are counted.
     measuring: AtomicBool,
     /// Whether new requests are sent.
@@ -179,6 +181,7 @@ impl<'a> Run<'a> {
             hosts,
             root,
             data: vec![b'x'; args.size as usize].into(),
+            silence_limit: REPLY_TIMEOUT,
             measuring: AtomicBool::new(false),
             running: AtomicBool::new(true),
             started: AtomicU64::new(0),

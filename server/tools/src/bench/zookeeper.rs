@@ -3,8 +3,9 @@
 //!
 //! Each connection always has the same number of open requests: every read of the socket takes all
 //! replies that have arrived, and the next write sends as many new requests. Replies are matched by
-//! order and xid. After a lost connection its open requests count as failed, and the client
-//! reconnects with the same session. Not here: decoding of records that aren't used.
+//! order and xid. After a lost connection, or `--timeout` without a reply, its open requests count
+//! as failed, and the client connects to the next server with the same session. Not here: decoding
+//! of records that aren't used.
 
 use std::{
     cell::RefCell,
@@ -29,6 +30,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Args, Load, contend,
+    pace::Pace,
     run::{CONNECTS_AT_ONCE, Part, Phase, REPLY_TIMEOUT, Run, Tally, until},
 };
 use crate::zookeeper::{Client, Connection, Session, Target, error_text};
@@ -58,7 +60,9 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
     let _ = rustix::process::setrlimit(rustix::process::Resource::Nofile, raised);
 
     let root = path::join(&target.root, &format!("bench-{}", std::process::id()));
-    let run = &Run::new(args, &target.hosts, root);
+    let mut run = Run::new(args, &target.hosts, root);
+    run.silence_limit = globals.timeout();
+    let run = &run;
     block_on(prepare(globals, &target, run))?;
     let tally = run.measure(|part| block_on(work(run, part)));
     if !args.keep {
@@ -270,6 +274,7 @@ struct LoadClient<'a> {
     sync_error: i32,
     /// Number of received events.
     events_received: usize,
+    pace: Option<Pace>,
 }
 
 impl<'a> LoadClient<'a> {
@@ -305,6 +310,7 @@ impl<'a> LoadClient<'a> {
             turn: 0,
             sync_error: 0,
             events_received: 0,
+            pace: Pace::of(run.args, number),
         })
     }
 
@@ -408,12 +414,10 @@ impl<'a> LoadClient<'a> {
     async fn reconnect(&mut self) -> bool {
         while self.run.running() {
             self.host = (self.host + 1) % self.run.hosts.len();
-            match timeout(
-                REPLY_TIMEOUT,
-                Connection::open(&self.run.hosts[self.host], &mut self.session),
-            )
-            .await
-            {
+            // ZooKeeper's own client has the same proportion with three servers.
+            let limit = self.run.silence_limit / 2;
+            let opening = Connection::open(&self.run.hosts[self.host], &mut self.session);
+            match timeout(limit, opening).await {
                 Ok(Ok(connection)) => {
                     self.connection = connection;
                     return true;
@@ -428,14 +432,25 @@ impl<'a> LoadClient<'a> {
     }
 
     async fn keep_requests_open(&mut self) -> io::Result<()> {
+        while let Some(pace) = self.pace.as_mut().filter(|_| self.run.next()) {
+            let started = pace.wait().await;
+            self.send_request(started);
+            self.wait_for_replies().await?;
+        }
+
         let now = Instant::now();
         for _ in 0..self.run.args.outstanding {
             if self.sends_more() {
                 self.send_request(now);
             }
         }
+        self.wait_for_replies().await
+    }
+
+    /// Exchanges requests and replies until no request is open.
+    async fn wait_for_replies(&mut self) -> io::Result<()> {
         while !self.sent.is_empty() {
-            self.connection.exchange().await?;
+            timeout(self.run.silence_limit, self.connection.exchange()).await??;
             self.take_replies(Instant::now())?;
         }
         Ok(())
@@ -481,8 +496,11 @@ impl<'a> LoadClient<'a> {
     }
 
     /// Whether to send another request. Setting a watched znode isn't an operation, so it doesn't
-    /// count towards `--count`.
+    /// count towards `--count`. Under `--rate`, requests follow the schedule instead.
     fn sends_more(&self) -> bool {
+        if self.pace.is_some() {
+            return false;
+        }
         if self.run.args.load == Load::Watch { self.run.running() } else { self.run.next() }
     }
 
