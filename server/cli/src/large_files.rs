@@ -309,6 +309,16 @@ mod tests {
     }
 
     #[test]
+    fn the_example_of_the_manual_is_a_real_manifest() {
+        let file = vec![0; 1_500_000];
+        let manifest = Manifest::new(file.len() as u64, &Sha256::digest(&file)).bytes();
+        let text = std::str::from_utf8(&manifest).expect("UTF-8");
+
+        let page = include_str!("../../../docs/import.md");
+        assert!(page.contains(&format!("```\n{text}\n```")), "{text}");
+    }
+
+    #[test]
     fn what_begins_with_the_mark_is_a_manifest_or_damaged() {
         assert!(Manifest::read(b"plain").is_none() && Manifest::read(b"").is_none());
         assert!(Manifest::read(b"quorate-parts 1\n{}").expect("marked").is_err());

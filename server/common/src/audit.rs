@@ -347,6 +347,21 @@ mod tests {
     }
 
     #[test]
+    fn the_example_of_the_manual_is_a_real_entry() {
+        let audit = Audit::default();
+        audit.set_node(1);
+        let identities = [Identity::new("ip", "10.0.0.5"), Identity::new("token", "phone")];
+        let denied = entry(&identities, "/orders");
+        audit.log(Entry { address: "10.0.0.5:40312", zxid: Zxid(1042), ..denied });
+
+        let (lines, _) = audit.follow(1);
+        let logged: serde_json::Value = serde_json::from_str(&lines[0]).expect("JSON");
+        let time = logged["time"].as_str().expect("a time");
+        let line = lines[0].replace(time, "2026-12-20T08:24:17.123456Z");
+        assert!(include_str!("../../../docs/security.md").contains(&line), "{line}");
+    }
+
+    #[test]
     fn a_file_may_be_renamed_and_a_failed_write_is_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("audit.log");

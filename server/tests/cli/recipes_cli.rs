@@ -135,6 +135,17 @@ impl Setup {
     }
 }
 
+/// Checks that docs/recipes/upgrade.md shows the difference that `replay` has printed, apart from
+/// its numbers.
+fn assert_is_on_page(printed: &str) {
+    let without_numbers = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
+    let start = printed.find("first entry that differs").expect("a difference");
+    let block = format!("```\n{}```", &printed[start..]);
+
+    let page = include_str!("../../../docs/recipes/upgrade.md");
+    assert!(without_numbers(page).contains(&without_numbers(&block)), "{printed}");
+}
+
 /// Waits until a process has exited, even if its parent hasn't read the exit code.
 fn wait_for_exit(raw: i32) {
     let ended = || {
@@ -698,7 +709,7 @@ fn a_recording_says_what_an_upgrade_would_change() {
     // The same result as text for people.
     let output =
         setup.cluster.run(&["recipe", "replay", &log, "--against", &broken, "--instance", "lock"]);
-    assert!(String::from_utf8_lossy(&output.stdout).contains("first entry that differs"));
+    assert_is_on_page(&String::from_utf8_lossy(&output.stdout));
 
     // Files that aren't recordings, and damaged recordings.
     let refused = |code: i32, arguments: &[&str], text: &str| {

@@ -161,6 +161,19 @@ mod tests {
     }
 
     #[test]
+    fn the_example_of_the_manual_is_a_real_config() {
+        let servers = vec![
+            server(1, "db1:2381", true, Some("db1:2181")),
+            server(2, "db2:2381", true, Some("db2:2181")),
+            server(4_019_237, "db3:2381", false, Some("db3:2181")),
+        ];
+        let text = Config { servers, version: Zxid(0x2a) }.text();
+
+        let page = include_str!("../../../../docs/zookeeper.md");
+        assert!(page.contains(&format!("```\n{text}\n```")), "{text}");
+    }
+
+    #[test]
     fn unknown_lines_of_the_config_are_skipped() {
         let foreign =
             b"\xff\nserver.x=a:1:1:participant\nserver.1=a\nserver.2=a:1:1:king\nversion=z\nserver.7=a:1:1:observer;";
