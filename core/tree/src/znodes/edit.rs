@@ -30,7 +30,7 @@ use crate::{
         acl::{self, AclList},
         history,
         tree::Tree,
-        znode::{Kind, Znode, data_hash, kind_of, next_version},
+        znode::{Data, Extras, Kind, Znode, data_hash, kind_of, next_version},
     },
 };
 
@@ -255,7 +255,7 @@ impl<'a> Edit<'a> {
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         self.require(parent, Permissions::CREATE)?;
         let parent_acl = Arc::clone(&parent.acl);
-        let parent_kind = parent.kind;
+        let parent_kind = parent.kind();
 
         let path: Arc<str> = if create.sequential {
             format!("{}{:010}", create.path, parent.created as i32).into()
@@ -291,7 +291,7 @@ impl<'a> Edit<'a> {
         let parent_path = parent_by_slash(path)?;
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         let parent_acl = Arc::clone(&parent.acl);
-        let parent_kind = parent.kind;
+        let parent_kind = parent.kind();
 
         let full: Arc<str> = if sequential {
             format!("{path}{:010}", parent.created as i32).into()
@@ -323,7 +323,7 @@ impl<'a> Edit<'a> {
         let parent_path = parent_by_slash(path)?;
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         let parent_acl = Arc::clone(&parent.acl);
-        let parent_kind = parent.kind;
+        let parent_kind = parent.kind();
         if self.has(path) {
             return Err(Code::NodeExists);
         }
@@ -352,7 +352,7 @@ impl<'a> Edit<'a> {
         let Context { zxid, wall_ms, .. } = self.context;
         let node = Arc::new(Znode {
             path: Arc::clone(&path),
-            data: data.map(Arc::from),
+            data: data.map(Data::from),
             data_hash: data_hash(data),
             acl,
             czxid: zxid,
@@ -363,9 +363,7 @@ impl<'a> Edit<'a> {
             version: 0,
             aversion: 0,
             created: 0,
-            kind,
-            children: None,
-            next_same_key: None,
+            extras: Extras::of(kind),
         });
 
         self.replace(&path, Some(Arc::clone(&node)));
@@ -386,7 +384,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn delete(&mut self, path: &str, version: i32) -> Result<(), Code> {
         let node = self.deletable(path)?.ok_or(Code::NoNode)?;
         expect(version, node.version)?;
-        if node.children.is_some() {
+        if node.children().is_some() {
             return Err(Code::NotEmpty);
         }
         self.remove(&node);
@@ -502,9 +500,7 @@ impl<'a> Edit<'a> {
             node.version = next_version(node.version);
             node.mzxid = zxid;
             node.mtime = wall_ms;
-            if let Kind::Container { since } | Kind::Ttl { since, .. } = &mut node.kind {
-                *since = tick_ms;
-            }
+            node.restart_lifetime(tick_ms);
         });
         self.record_event(EventKind::DataChanged, &next, None);
         Ok(next.stat())

@@ -30,7 +30,7 @@ use crate::{
     znodes::{
         acl::{AclList, Acls},
         quota::{self, Limits, Quota, Quotas},
-        znode::{Kind, Paths, Znode, data_hash, list_of},
+        znode::{Data, Kind, Paths, Znode, data_hash},
     },
 };
 
@@ -61,16 +61,15 @@ fn key(path: &str) -> u64 {
 
 /// Returns the znode with this path among those that share a key.
 fn of_path<'a>(first: &'a Arc<Znode>, path: &str) -> Option<&'a Arc<Znode>> {
-    std::iter::successors(Some(first), |node| node.next_same_key.as_ref())
-        .find(|node| &*node.path == path)
+    std::iter::successors(Some(first), |node| node.next_same_key()).find(|node| &*node.path == path)
 }
 
 /// Does the same for a change. Znodes before it in the chain are copied if other trees share them.
 fn of_path_mut<'a>(first: &'a mut Arc<Znode>, path: &str) -> Option<&'a mut Arc<Znode>> {
     let mut at = first;
     while *at.path != *path {
-        at.next_same_key.as_ref()?;
-        at = Arc::make_mut(at).next_same_key.as_mut()?;
+        at.next_same_key()?;
+        at = Arc::make_mut(at).next_same_key_mut()?;
     }
     Some(at)
 }
@@ -155,7 +154,7 @@ impl Tree {
     }
 
     pub(crate) fn children(&self, path: &str) -> Option<&Paths> {
-        self.get(path)?.children.as_deref()
+        self.get(path)?.children()
     }
 
     pub(crate) fn ephemerals(&self, session: SessionId) -> Option<&Paths> {
@@ -235,9 +234,7 @@ impl Tree {
                 },
             };
 
-            stack.extend(
-                node.children.as_deref().map(|children| (children.iter(), VecDeque::new())),
-            );
+            stack.extend(node.children().map(|children| (children.iter(), VecDeque::new())));
             Some(node)
         })
     }
@@ -324,11 +321,11 @@ impl Tree {
 
         let old = of_path(first, &new.path).cloned();
         let next_same_key = match &old {
-            Some(old) => old.next_same_key.clone(),
+            Some(old) => old.next_same_key().cloned(),
             None => Some(Arc::clone(first)),
         };
-        if next_same_key.is_some() || new.next_same_key.is_some() {
-            Arc::make_mut(&mut new).next_same_key = next_same_key;
+        if next_same_key.is_some() || new.next_same_key().is_some() {
+            Arc::make_mut(&mut new).set_next_same_key(next_same_key);
         }
 
         let place = match &old {
@@ -347,15 +344,12 @@ impl Tree {
 
         if !Arc::ptr_eq(first, &old) {
             let mut at = self.nodes.get_mut(&key)?;
-            while at
-                .next_same_key
-                .as_ref()
-                .is_some_and(|next_same_key| !Arc::ptr_eq(next_same_key, &old))
+            while at.next_same_key().is_some_and(|next_same_key| !Arc::ptr_eq(next_same_key, &old))
             {
-                at = Arc::make_mut(at).next_same_key.as_mut()?;
+                at = Arc::make_mut(at).next_same_key_mut()?;
             }
-            Arc::make_mut(at).next_same_key = old.next_same_key.clone();
-        } else if let Some(next_same_key) = &old.next_same_key {
+            Arc::make_mut(at).set_next_same_key(old.next_same_key().cloned());
+        } else if let Some(next_same_key) = old.next_same_key() {
             self.nodes.insert(key, Arc::clone(next_same_key));
         } else {
             self.nodes.remove(&key);
@@ -388,7 +382,7 @@ impl Tree {
         loaded.0.dedup_by(|(key, node), (before, first)| {
             let same_key = key == before;
             if same_key {
-                Arc::make_mut(node).next_same_key = Some(Arc::clone(first));
+                Arc::make_mut(node).set_next_same_key(Some(Arc::clone(first)));
                 *first = Arc::clone(node);
             }
             same_key
@@ -512,10 +506,10 @@ impl Tree {
             let path = &node.path;
             path::validate(path).map_err(|error| error.to_string())?;
             nodes += 1;
-            let children = node.children.as_deref().map_or(0, Paths::len);
+            let children = node.children().map_or(0, Paths::len);
             indexed_children += children;
 
-            if node.children.is_some() && children == 0 {
+            if node.children().is_some() && children == 0 {
                 return Err(format!("{path}: an empty list of children"));
             }
             if let Some(stray) = node
@@ -526,7 +520,7 @@ impl Tree {
             {
                 return Err(format!("{path}: {stray} is no child of it"));
             }
-            if matches!(node.kind, Kind::Ephemeral(_)) && children > 0 {
+            if matches!(node.kind(), Kind::Ephemeral(_)) && children > 0 {
                 return Err(format!("{path}: an ephemeral with {children} children"));
             }
             if node.data_hash != data_hash(node.data.as_deref()) {
@@ -549,7 +543,7 @@ impl Tree {
         }
 
         let chain_length = |first: &Arc<Znode>| {
-            std::iter::successors(Some(first), |node| node.next_same_key.as_ref()).count()
+            std::iter::successors(Some(first), |node| node.next_same_key()).count()
         };
         equal("znodes kept", self.nodes.values().map(chain_length).sum::<usize>(), self.len())?;
         equal("znodes reached from the root", nodes, self.len())?;
@@ -586,9 +580,9 @@ fn equal<T: PartialEq + std::fmt::Debug>(what: &str, counted: T, stored: T) -> R
 }
 
 fn built_in(path: &str, acl: &Arc<AclList>, children: &[&str], aversion: i32) -> Znode {
-    Znode {
+    let mut node = Znode {
         path: Arc::from(path),
-        data: Some(Arc::from([])),
+        data: Some(Data::from(&[][..])),
         data_hash: data_hash(Some(&[])),
         acl: Arc::clone(acl),
         czxid: Zxid(0),
@@ -599,8 +593,8 @@ fn built_in(path: &str, acl: &Arc<AclList>, children: &[&str], aversion: i32) ->
         version: 0,
         aversion,
         created: 0,
-        kind: Kind::Persistent,
-        children: list_of(children.iter().map(|path| Arc::from(*path)).collect()),
-        next_same_key: None,
-    }
+        extras: None,
+    };
+    node.set_children(children.iter().map(|path| Arc::from(*path)).collect());
+    node
 }

@@ -17,8 +17,9 @@ use crate::{
 };
 
 /// How long a znode exists, and from when that is counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Kind {
+    #[default]
     Persistent,
     Ephemeral(SessionId),
     /// `since`: replicated tick (ms) of creation or of the last set.
@@ -32,8 +33,7 @@ pub(crate) enum Kind {
     },
 }
 
-/// A TTL in ms, at most 2^40 - 1, in five bytes. So a [`Kind`] takes 16 bytes, which saves 16 MB
-/// for a million znodes.
+/// A TTL in ms, at most 2^40 - 1, in five bytes. So a [`Kind`] takes 16 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TtlMs([u8; 5]);
 
@@ -55,10 +55,8 @@ impl TtlMs {
 /// Paths in the order of their bytes.
 pub(crate) type Paths = imbl::OrdSet<Arc<str>>;
 
-/// Returns a list of children; `None` is the empty one, which nearly all znodes have.
-pub(crate) fn list_of(children: Vec<Arc<str>>) -> Option<Box<Paths>> {
-    (!children.is_empty()).then(|| Box::new(children.into()))
-}
+/// The data of a znode. This `Arc` has one count instead of two.
+pub(crate) type Data = triomphe::Arc<[u8]>;
 
 /// The stored fields of one znode.
 #[derive(Clone, Debug)]
@@ -66,7 +64,7 @@ pub(crate) struct Znode {
     pub(crate) path: Arc<str>,
     /// `None` is ZooKeeper's null. Copied from the command, so that it doesn't keep a log buffer in
     /// memory.
-    pub(crate) data: Option<Arc<[u8]>>,
+    pub(crate) data: Option<Data>,
     pub(crate) data_hash: u64,
     pub(crate) acl: Arc<AclList>,
     pub(crate) czxid: Zxid,
@@ -78,18 +76,70 @@ pub(crate) struct Znode {
     pub(crate) aversion: i32,
     /// Children ever created, modulo 2^32: the counter of sequential names.
     pub(crate) created: u32,
-    pub(crate) kind: Kind,
-    /// Full paths of the children. Never an empty list.
-    pub(crate) children: Option<Box<Paths>>,
-    /// The next znode whose path has the same key in the tree; very few znodes have one. Not part
-    /// of the replicated state.
-    pub(crate) next_same_key: Option<Arc<Znode>>,
+    /// `None` for a persistent znode without children, which most znodes are.
+    pub(crate) extras: Option<Box<Extras>>,
 }
 
 const _: () =
-    assert!(size_of::<Znode>() <= 144, "with its counts it fits an allocator's class of 160 bytes");
+    assert!(size_of::<Znode>() <= 112, "with its counts it fits an allocator's class of 128 bytes");
+
+/// The fields that few znodes need.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Extras {
+    kind: Kind,
+    /// Full paths of the children. Never an empty list.
+    children: Option<Box<Paths>>,
+    /// The next znode whose path has the same key in the tree. Not part of the replicated state.
+    next_same_key: Option<Arc<Znode>>,
+}
+
+impl Extras {
+    /// Returns the extras of a new znode, if it needs any.
+    pub(crate) fn of(kind: Kind) -> Option<Box<Self>> {
+        (kind != Kind::Persistent).then(|| Box::new(Self { kind, ..Self::default() }))
+    }
+
+    fn is_needed(&self) -> bool {
+        self.kind != Kind::Persistent || self.children.is_some() || self.next_same_key.is_some()
+    }
+}
 
 impl Znode {
+    pub(crate) fn kind(&self) -> Kind {
+        self.extras.as_ref().map_or(Kind::Persistent, |extras| extras.kind)
+    }
+
+    /// Full paths of the children; `None` instead of an empty list.
+    pub(crate) fn children(&self) -> Option<&Paths> {
+        self.extras.as_ref()?.children.as_deref()
+    }
+
+    /// The next znode whose path has the same key in the tree; very few znodes have one.
+    pub(crate) fn next_same_key(&self) -> Option<&Arc<Znode>> {
+        self.extras.as_ref()?.next_same_key.as_ref()
+    }
+
+    pub(crate) fn next_same_key_mut(&mut self) -> Option<&mut Arc<Znode>> {
+        self.extras.as_mut()?.next_same_key.as_mut()
+    }
+
+    pub(crate) fn set_next_same_key(&mut self, next: Option<Arc<Znode>>) {
+        self.change_extras(|extras| extras.next_same_key = next);
+    }
+
+    /// Sets the tick from which the life of a container or TTL znode counts.
+    pub(crate) fn restart_lifetime(&mut self, tick_ms: u64) {
+        let kind = self.extras.as_mut().map(|extras| &mut extras.kind);
+        if let Some(Kind::Container { since } | Kind::Ttl { since, .. }) = kind {
+            *since = tick_ms;
+        }
+    }
+
+    fn change_extras(&mut self, change: impl FnOnce(&mut Extras)) {
+        change(self.extras.get_or_insert_default());
+        self.extras.take_if(|extras| !extras.is_needed());
+    }
+
     /// The stat that clients see.
     pub(crate) fn stat(&self) -> Stat {
         Stat {
@@ -108,29 +158,33 @@ impl Znode {
     }
 
     pub(crate) fn num_children(&self) -> u32 {
-        self.children.as_ref().map_or(0, |children| children.len() as u32)
+        self.children().map_or(0, |children| children.len() as u32)
+    }
+
+    /// Gives a znode without children its list of them.
+    pub(crate) fn set_children(&mut self, children: Vec<Arc<str>>) {
+        if !children.is_empty() {
+            self.change_extras(|extras| extras.children = Some(Box::new(children.into())));
+        }
     }
 
     /// Adds a path to the list of children.
     pub(crate) fn add_child(&mut self, child: Arc<str>) {
-        match &mut self.children {
-            Some(children) => drop(children.insert(child)),
-            None => self.children = list_of(vec![child]),
-        }
+        self.change_extras(|extras| drop(extras.children.get_or_insert_default().insert(child)));
     }
 
     /// Removes a path from the list of children.
     pub(crate) fn remove_child(&mut self, child: &Arc<str>) {
-        if let Some(children) = &mut self.children {
-            children.remove(child);
-            if children.is_empty() {
-                self.children = None;
+        self.change_extras(|extras| {
+            if let Some(children) = &mut extras.children {
+                children.remove(child);
             }
-        }
+            extras.children.take_if(|children| children.is_empty());
+        });
     }
 
     pub(crate) fn owner(&self) -> Option<SessionId> {
-        match self.kind {
+        match self.kind() {
             Kind::Ephemeral(owner) => Some(owner),
             _ => None,
         }
@@ -148,7 +202,7 @@ impl Znode {
             if data.len() <= COPY_BYTES {
                 Bytes::copy_from_slice(data)
             } else {
-                Bytes::from_owner(Arc::clone(data))
+                Bytes::from_owner(Data::clone(data))
             }
         })
     }
@@ -156,12 +210,12 @@ impl Znode {
     /// Replaces the data, in place if the length is the same and no reader shares them.
     pub(crate) fn set_data(&mut self, data: Option<&[u8]>) {
         self.data_hash = data_hash(data);
-        if let (Some(buffer), Some(data)) = (self.data.as_mut().and_then(Arc::get_mut), data)
+        if let (Some(buffer), Some(data)) = (self.data.as_mut().and_then(Data::get_mut), data)
             && buffer.len() == data.len()
         {
             buffer.copy_from_slice(data);
         } else {
-            self.data = data.map(Arc::from);
+            self.data = data.map(Data::from);
         }
     }
 
@@ -171,8 +225,8 @@ impl Znode {
     /// Source: ZooKeeper server/ContainerManager.java `getCandidates`, with its default of
     /// `maxNeverUsedIntervalMs`: never.
     pub(crate) fn due(&self) -> Option<u64> {
-        match self.kind {
-            _ if self.children.is_some() => None,
+        match self.kind() {
+            _ if self.children().is_some() => None,
             Kind::Container { .. } if self.created > 0 => Some(0),
             // It never had a child. Its creator may be about to add one.
             Kind::Container { .. } => None,
@@ -183,7 +237,7 @@ impl Znode {
 
     /// Returns the digest term of this znode.
     pub(crate) fn term(&self) -> Digest {
-        let (tag, first, second) = match self.kind {
+        let (tag, first, second) = match self.kind() {
             Kind::Persistent => (0, 0, 0),
             Kind::Ephemeral(owner) => (1, owner.0, 0),
             Kind::Container { since } => (2, since, 0),

@@ -39,7 +39,7 @@ use crate::{
         history::{self, History},
         session::{Recorded, RecordedBody, Session, Sessions, decode},
         tree::{Loaded, Tree},
-        znode::{Kind, TtlMs, Znode, data_hash, list_of},
+        znode::{Data, Extras, Kind, TtlMs, Znode, data_hash},
     },
 };
 
@@ -148,7 +148,7 @@ impl Writer<'_, '_> {
         self.out.number(depth as u64 + 1)?;
         self.out.sized(name_of(&node.path).as_bytes())?;
 
-        match node.kind {
+        match node.kind() {
             Kind::Persistent => self.out.bytes(&[0])?,
             Kind::Ephemeral(owner) => {
                 self.out.bytes(&[1])?;
@@ -511,7 +511,7 @@ impl Reader<'_, '_> {
                 children.len()
             )));
         }
-        node.children = list_of(children);
+        node.set_children(children);
         Ok(self.tree.load(node, loaded))
     }
 
@@ -562,7 +562,7 @@ impl Reader<'_, '_> {
             more => Some(input.take(more as usize - 1)?),
         };
         let data_hash = data_hash(data);
-        let data = data.map(Arc::from);
+        let data = data.map(Data::from);
 
         let czxid = Zxid(czxid);
         let mzxid = Zxid(mzxid);
@@ -580,9 +580,7 @@ impl Reader<'_, '_> {
             version,
             aversion,
             created,
-            kind,
-            children: None,
-            next_same_key: None,
+            extras: Extras::of(kind),
         };
         Ok((node, num_children))
     }

@@ -19,6 +19,9 @@ const PROGRAM: &str = "/proc/self/exe";
 const MARK: [u8; 16] = *b"quorate recipe 1";
 const TRAILER_BYTES: usize = 32 + 8 + MARK.len();
 
+/// Far more than the machine code of any standard recipe. A damaged length allocates no more.
+const CODE_MAX_BYTES: u64 = 64 << 20;
+
 /// A high level takes longer to write, but not to read.
 const ZSTD_LEVEL: i32 = 19;
 
@@ -64,7 +67,9 @@ fn find_in(file: &File, plugin: PluginId) -> Option<Vec<u8>> {
         if id == plugin.0 {
             let mut compressed = vec![0; usize::try_from(length).ok()?];
             file.read_exact_at(&mut compressed, at).ok()?;
-            return zstd::decode_all(&compressed[..]).ok();
+            // A buffer that grows would leave several times the size behind in the allocator.
+            let size = zstd::zstd_safe::get_frame_content_size(&compressed).ok()??;
+            return zstd::bulk::decompress(&compressed, size.min(CODE_MAX_BYTES) as usize).ok();
         }
     }
 }
