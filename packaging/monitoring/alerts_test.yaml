@@ -6,8 +6,9 @@ tests:
   - name: a healthy cluster
     interval: 1m
     input_series:
-      - series: 'quorate_up'
-        values: '1x90'
+      - &running
+        series: 'quorate_up'
+        values: '1x1460'
       - series: 'quorate_raft_has_leader'
         values: '1x90'
       - series: 'quorate_raft_fault_margin'
@@ -39,15 +40,43 @@ tests:
   - name: a cluster of one node has no spare node, and needs none
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_raft_fault_margin'
         values: '0x20'
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples: []
+  - name: all nodes are down, and the alert for the first of them goes on
+    interval: 1m
+    input_series:
+      - series: 'quorate_up{instance="a"}'
+        values: '1x2 stale'
+      - series: 'quorate_up{instance="b"}'
+        values: '1x10 stale'
+      - series: 'quorate_up{instance="c"}'
+        values: '1x10 stale'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - labels: '{alertname="QuorateAllNodesDown"}'
+            value: 1
+          - labels: '{alertname="QuorateNodeDown"}'
+            value: 1
+  - name: no node has ever reported metrics
+    interval: 1m
+    input_series: []
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - labels: '{alertname="QuorateAllNodesDown"}'
+            value: 1
   - name: QuorateNoLeader
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_raft_has_leader'
         values: '0x10'
     promql_expr_test:
@@ -59,6 +88,7 @@ tests:
   - name: QuorateDataMismatch
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_requests_total{code="DigestSplit"}'
         values: '0+1x10'
     promql_expr_test:
@@ -70,6 +100,7 @@ tests:
   - name: QuorateDiskLow
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_disk_low'
         values: '1x10'
     promql_expr_test:
@@ -81,6 +112,7 @@ tests:
   - name: QuorateNoSpareNode
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_raft_fault_margin'
         values: '1x5 0x10'
     promql_expr_test:
@@ -92,6 +124,7 @@ tests:
   - name: QuorateGroupWithoutPlan
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_part_plan_failing'
         values: '1x10'
     promql_expr_test:
@@ -103,6 +136,7 @@ tests:
   - name: QuoratePartitionsWithoutOwner
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_part_unowned_partitions'
         values: '2x10'
     promql_expr_test:
@@ -114,6 +148,7 @@ tests:
   - name: QuorateRecipeFailing
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_recipe_failing{instance="a",recipe="lock",status="suspended",reason="Trapped"}'
         values: '1x10'
       - series: 'quorate_recipe_failing{instance="b",recipe="lock",status="suspended",reason="Trapped"}'
@@ -140,6 +175,7 @@ tests:
   - name: QuorateLeaderChanges
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_raft_leader_changes_total'
         values: '0+1x20'
     promql_expr_test:
@@ -151,6 +187,7 @@ tests:
   - name: QuorateDiskSlow
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_wal_fsync_seconds_bucket{le="0.262144"}'
         values: '0x20'
       - series: 'quorate_wal_fsync_seconds_bucket{le="1.048576"}'
@@ -166,6 +203,7 @@ tests:
   - name: QuorateDiskFills
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_disk_free_bytes'
         values: '1000000000-2000000x460'
     promql_expr_test:
@@ -177,6 +215,7 @@ tests:
   - name: QuorateRequestsRefused
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_requests_total{code="Overloaded"}'
         values: '0+5x20'
     promql_expr_test:
@@ -188,6 +227,7 @@ tests:
   - name: QuorateRequestsSlow
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_request_seconds_bucket{le="1.048576"}'
         values: '0x30'
       - series: 'quorate_request_seconds_bucket{le="2.097152"}'
@@ -203,6 +243,7 @@ tests:
   - name: QuorateFollowerBehind
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_raft_follower_lag_entries{peer="2"}'
         values: '20000x20'
     promql_expr_test:
@@ -214,6 +255,7 @@ tests:
   - name: QuoratePartitionMovesStuck
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_part_moving_partitions'
         values: '1x80'
     promql_expr_test:
@@ -225,6 +267,7 @@ tests:
   - name: QuorateVersionsDiffer
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_build_info{version="1"}'
         values: '1x1460'
       - series: 'quorate_build_info{version="2"}'
@@ -238,6 +281,7 @@ tests:
   - name: a certificate expires tomorrow
     interval: 1m
     input_series:
+      - *running
       - series: 'quorate_cert_expiry_timestamp_seconds'
         values: '86400x80'
     promql_expr_test:

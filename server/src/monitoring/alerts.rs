@@ -27,6 +27,15 @@ const WARNING: &str = "warning";
 /// All alerts, the most urgent ones first.
 pub const ALERTS: &[Alert] = &[
     Alert {
+        name: "QuorateAllNodesDown",
+        severity: CRITICAL,
+        // Every other rule needs a series of a running node, now or earlier.
+        expression: "absent(quorate_up)",
+        lasts: "1m",
+        summary: "No node reports metrics",
+        action: "Start the nodes. If they are running, check that Prometheus reaches them",
+    },
+    Alert {
         name: "QuorateNoLeader",
         severity: CRITICAL,
         expression: "quorate_raft_has_leader == 0",
@@ -107,7 +116,8 @@ pub const ALERTS: &[Alert] = &[
     Alert {
         name: "QuorateNodeDown",
         severity: WARNING,
-        expression: "count(quorate_up) < max_over_time(count(quorate_up)[1d:1m])",
+        // The count of no series is empty, not 0.
+        expression: "(count(quorate_up) or vector(0)) < max_over_time(count(quorate_up)[1d:1m])",
         lasts: "5m",
         summary: "Fewer nodes report metrics than before",
         action: "Start or replace the missing node. The alert ends after a day if you have \
