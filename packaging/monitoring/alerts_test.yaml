@@ -13,6 +13,8 @@ tests:
         values: '1x90'
       - series: 'quorate_raft_fault_margin'
         values: '1x90'
+      - series: 'quorate_digest_split'
+        values: '0x90'
       - series: 'quorate_disk_low'
         values: '0x90'
       - series: 'quorate_disk_free_bytes'
@@ -89,8 +91,9 @@ tests:
     interval: 1m
     input_series:
       - *running
-      - series: 'quorate_requests_total{code="DigestSplit"}'
-        values: '0+1x10'
+      # No client tries to write.
+      - series: 'quorate_digest_split'
+        values: '0x3 1x10'
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 5m

@@ -47,7 +47,7 @@ pub const ALERTS: &[Alert] = &[
     Alert {
         name: "QuorateDataMismatch",
         severity: CRITICAL,
-        expression: "increase(quorate_requests_total{code=\"DigestSplit\"}[10m]) > 0",
+        expression: "quorate_digest_split == 1",
         lasts: "0s",
         summary: "The nodes' data differ and no majority agrees, so writes are stopped",
         action: "Delete no data directory, and follow `When states differ` in docs/members.md",

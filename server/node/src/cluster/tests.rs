@@ -29,6 +29,7 @@ use super::wire::{Join, Promise};
 use crate::{
     cluster::{
         admin::recipes,
+        health::numbers::numbers,
         membership::{
             init,
             members::{MembershipChange, carry_out, token},
@@ -766,6 +767,7 @@ async fn rule_26_without_a_majority_writes_stop() {
     })
     .await;
     assert!(cluster.reads(leader, "/before").await, "reads go on");
+    assert!(numbers(cluster.node(leader).context()).await.expect("a member").digest_split);
 
     drop(client);
     // A restart does not help: writes stay refused until a majority agrees again.
@@ -794,6 +796,7 @@ async fn rule_26_without_a_majority_writes_stop() {
 
     wait("writes to go on", || (!refuses_writes(0) && !refuses_writes(1)).then_some(())).await;
     cluster.write(leader, "/after").await;
+    assert!(!numbers(cluster.node(leader).context()).await.expect("a member").digest_split);
 }
 
 fn alarmed_at(cluster: &Cluster, at: usize) -> bool {

@@ -248,6 +248,12 @@ fn encode_state(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
     gauge("zxid", "zxid of the last change that this node has applied", None, now.zxid)?;
     gauge("znodes", "Number of znodes", None, now.znodes)?;
     gauge("data", "Size of the data of all znodes", Some(&Unit::Bytes), now.data_bytes)?;
+    gauge(
+        "digest_split",
+        "1 while writes are stopped because the nodes' data differ; alert on 1",
+        None,
+        now.digest_split.into(),
+    )?;
 
     gauge("sessions", "Open sessions in the cluster", None, now.sessions)?;
     gauge(
@@ -542,8 +548,7 @@ fn encode_requests(out: &mut DescriptorEncoder<'_>, meters: &Meters) -> fmt::Res
 
     let mut family = out.encode_descriptor(
         "requests",
-        "Requests by operation, protocol and result; alert on the codes NoLeader, Overloaded and \
-         DigestSplit",
+        "Requests by operation, protocol and result; alert on the codes NoLeader and Overloaded",
         None,
         MetricType::Counter,
     )?;
@@ -650,6 +655,7 @@ mod tests {
             "quorate_up 1",
             "quorate_raft_has_leader 0",
             "quorate_data_bytes 0",
+            "quorate_digest_split 0",
             "quorate_snapshot_age_seconds 61",
             "quorate_watches{kind=\"children\"} 3",
             "quorate_auth_failures_total 1.0",

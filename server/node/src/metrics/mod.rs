@@ -68,6 +68,8 @@ pub struct Numbers {
     pub connections: u64,
     /// Watches on this node, by kind.
     pub watches: Vec<(&'static str, u64)>,
+    /// Whether writes are stopped because the nodes' states differ and no majority agrees.
+    pub digest_split: bool,
     /// Whether this node's disk is low.
     pub disk_low: bool,
     /// Listeners with TLS, and when the certificate of each expires, in seconds since 1970.

@@ -5,6 +5,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use quorate_common::counters::Distribution;
+use quorate_model::Code;
 use quorate_tree::recipe::InstanceProblem;
 use tokio::time::Instant;
 
@@ -76,6 +77,7 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
             as u64,
         attached: active.registry.attached().len() as u64,
         watches: active.watches.lock().by_kind(),
+        digest_split: active.registry.proposer().write_refusal() == Some(Code::DigestSplit),
         disk_low: active.disk_low.load(Ordering::Relaxed),
         certificates: context.tls().expiries(),
         disk_free_bytes: context.seams().disk.free_bytes(&context.options().data).ok(),
