@@ -8,7 +8,7 @@
 //!
 //! Not here: how they are used (`mod.rs`).
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc, time::SystemTime};
+use std::{fs, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::SystemTime};
 
 use quorate_client::{
     text_file,
@@ -65,10 +65,29 @@ pub(super) fn fingerprint(contents: &[&[u8]]) -> Fingerprint {
     Fingerprint(hash.finalize().into())
 }
 
-/// Returns a warning if other users than the owner may read a key.
+/// Returns the ids of this process's groups; none if the system doesn't report them.
+fn own_groups() -> Vec<u32> {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let lists = status
+        .lines()
+        .filter_map(|line| line.strip_prefix("Gid:").or_else(|| line.strip_prefix("Groups:")));
+    lists.flat_map(str::split_whitespace).filter_map(|id| id.parse().ok()).collect()
+}
+
+/// Whether a key with this mode, owner and group is protected from other users.
+///
+/// Kubernetes mounts secrets as files of root, which a pod reads through one of its groups. The pod
+/// can't change that.
+pub(super) fn is_private(mode: u32, owner: u32, group: u32, own_groups: &[u32]) -> bool {
+    let forbidden = if owner == 0 && own_groups.contains(&group) { 0o037 } else { 0o077 };
+    mode & forbidden == 0
+}
+
+/// Returns a warning if other users may read a key.
 pub(super) fn key_warning(path: &Path) -> Option<String> {
-    let mode = fs::metadata(path).ok()?.permissions().mode();
-    (mode & 0o077 != 0).then(|| {
+    let file = fs::metadata(path).ok()?;
+    let mode = file.mode();
+    (!is_private(mode, file.uid(), file.gid(), &own_groups())).then(|| {
         format!(
             "the private key {} can be read by others (mode {:o}): chmod 600 it",
             path.display(),

@@ -153,6 +153,24 @@ fn a_key_that_others_may_read_is_a_warning() {
 }
 
 #[test]
+fn a_key_of_root_may_be_read_by_a_group_of_the_process() {
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
+    let own_groups = [65_532];
+    assert!(files::is_private(0o440, 0, 65_532, &own_groups));
+    for (mode, owner, group) in
+        [(0o444, 0, 65_532), (0o460, 0, 65_532), (0o440, 0, 100), (0o440, 1_000, 65_532)]
+    {
+        assert!(!files::is_private(mode, owner, group, &own_groups), "{mode:o} {owner} {group}");
+    }
+
+    let made = Certificates::new();
+    let key = made.node(1).peer.key;
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o440)).expect("ours");
+    let belongs_to_root = fs::metadata(&key).expect("a file").uid() == 0;
+    assert_eq!(files::key_warning(&key).is_none(), belongs_to_root);
+}
+
+#[test]
 fn a_certificate_that_ends_soon_is_a_warning() {
     let made = Certificates::new();
     let mut config = made.node(1);
