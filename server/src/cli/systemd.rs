@@ -5,7 +5,15 @@
 //! blocking work, so that a busy systemd never delays the network thread. Not here: when a node is
 //! ready (`serve.rs`), and the unit itself (packaging/systemd).
 
-use std::{pin::pin, time::Duration};
+use std::{
+    env, io,
+    os::{
+        linux::net::SocketAddrExt,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
+    pin::pin,
+    time::Duration,
+};
 
 use sd_notify::NotifyState;
 use tokio::time::interval;
@@ -60,8 +68,19 @@ fn extend(time: Duration) -> NotifyState<'static> {
 
 fn send(states: Vec<NotifyState<'static>>) {
     tokio::task::spawn_blocking(move || {
-        if let Err(error) = sd_notify::notify(&states) {
+        if let Err(error) = notify(&states) {
             tracing::warn!(%error, "systemd can't be notified");
         }
     });
+}
+
+/// Sends one message. A socket whose name begins with `@` is an abstract one, which the crate
+/// `sd_notify` would take for a path.
+fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
+    let socket = env::var("NOTIFY_SOCKET").unwrap_or_default();
+    let Some(name) = socket.strip_prefix('@') else { return sd_notify::notify(states) };
+
+    let address = SocketAddr::from_abstract_name(name)?;
+    let lines: Vec<String> = states.iter().map(ToString::to_string).collect();
+    UnixDatagram::unbound()?.send_to_addr(lines.join("\n").as_bytes(), &address).map(drop)
 }

@@ -7,7 +7,10 @@
 use std::{
     fs,
     io::{BufRead, BufReader},
-    os::unix::net::UnixDatagram,
+    os::{
+        linux::net::SocketAddrExt,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
     path::Path,
     process::{Child, Command, Stdio},
 };
@@ -450,9 +453,24 @@ fn a_pipe_that_its_reader_closes_is_no_failure() {
 #[test]
 fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
     let dir = tempfile::tempdir().expect("a folder");
-    let data = dir.path().join("data");
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a short path");
+    check_notifications(dir.path(), &socket, path.to_str().expect("UTF-8"));
+}
+
+#[test]
+fn an_abstract_socket_gets_the_notifications_for_systemd() {
+    let dir = tempfile::tempdir().expect("a folder");
+    // No other test has the name of this folder.
+    let name = dir.path().to_str().expect("UTF-8");
+    let address = SocketAddr::from_abstract_name(name).expect("a short name");
+    let socket = UnixDatagram::bind_addr(&address).expect("a free name");
+    check_notifications(dir.path(), &socket, &format!("@{name}"));
+}
+
+/// Starts and stops a node that creates its own cluster, and reads its notifications from `socket`.
+fn check_notifications(folder: &Path, socket: &UnixDatagram, socket_name: &str) {
+    let data = folder.join("data");
     let mut command = Command::new(BINARY);
     command.args(["serve", "--set", "cluster.single=true", "--data"]).arg(&data);
     for key in ["client", "peer", "zookeeper", "http"] {
@@ -460,7 +478,7 @@ fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
     }
     command
         .env("QUORATE_RECIPES__STANDARD", "false")
-        .env("NOTIFY_SOCKET", &path)
+        .env("NOTIFY_SOCKET", socket_name)
         .env("WATCHDOG_USEC", "300000");
 
     let mut node = KilledOnDrop(command.stderr(Stdio::null()).spawn().expect("a node starts"));
