@@ -138,7 +138,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 pub(crate) fn server(built: &Path, folder: &Path, effort: Effort) -> Result<()> {
     ensure!(
         cfg!(target_os = "linux"),
-        "packages of the server are made on Linux; here, `cargo build --release --bin quorate` makes the program"
+        "the server runs only on Linux; here, `cargo xtask dist sdks` makes the SDKs"
     );
 
     fs::create_dir_all(folder)?;

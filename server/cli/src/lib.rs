@@ -14,6 +14,13 @@
 // what it has cached.
 #![recursion_limit = "256"]
 
+// Commands that run other programs need Linux's signal at the exit of a parent, and `/proc`.
+#[cfg(not(target_os = "linux"))]
+compile_error!(
+    "the program `quorate` runs only on Linux: use a container or a virtual machine \
+     (docs/installation.md)"
+);
+
 pub mod access;
 pub mod acl;
 pub mod admin;
