@@ -31,6 +31,7 @@ services:
       QUORATE_NODE__NAME: node1
       QUORATE_LISTEN__ADVERTISE_CLIENT: node1:2281
       QUORATE_LISTEN__ADVERTISE_PEER: node1:2381
+      QUORATE_LISTEN__HTTP_NAMES: node1
     ports: ["127.0.0.1:2281:2281", "127.0.0.1:2181:2181", "127.0.0.1:9181:9181"]
     volumes: ["node1:/var/lib/quorate"]
 
@@ -41,6 +42,7 @@ services:
       QUORATE_NODE__NAME: node2
       QUORATE_LISTEN__ADVERTISE_CLIENT: node2:2281
       QUORATE_LISTEN__ADVERTISE_PEER: node2:2381
+      QUORATE_LISTEN__HTTP_NAMES: node2
     ports: ["127.0.0.1:2282:2281", "127.0.0.1:2182:2181", "127.0.0.1:9182:9181"]
     volumes: ["node2:/var/lib/quorate"]
 
@@ -51,6 +53,7 @@ services:
       QUORATE_NODE__NAME: node3
       QUORATE_LISTEN__ADVERTISE_CLIENT: node3:2281
       QUORATE_LISTEN__ADVERTISE_PEER: node3:2381
+      QUORATE_LISTEN__HTTP_NAMES: node3
     ports: ["127.0.0.1:2283:2281", "127.0.0.1:2183:2181", "127.0.0.1:9183:9181"]
     volumes: ["node3:/var/lib/quorate"]
 

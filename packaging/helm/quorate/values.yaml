@@ -32,6 +32,13 @@ service:
   type: ClusterIP
   annotations: {}
 
+# Further names by which the console, the JSON API and OFREP are reached, such as the host of an
+# Ingress. The names of the services and pods are always accepted.
+httpNames: []
+
+# The DNS domain of the Kubernetes cluster.
+clusterDomain: cluster.local
+
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

@@ -48,6 +48,8 @@ pub struct Listen {
     pub zookeeper: String,
     /// Address for health, metrics and JSON.
     pub http: String,
+    /// Further names that the Host header of HTTP requests may have.
+    pub http_names: Vec<String>,
     /// Whether the HTTP port has the web console.
     pub console: bool,
     /// Address that clients connect to; empty: the one that is bound.

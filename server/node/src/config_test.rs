@@ -60,6 +60,15 @@ fn a_cluster_of_one_node_has_no_list_of_nodes() {
 }
 
 #[test]
+fn names_for_http_have_no_port() {
+    let config = flags(&[("listen.http_names", "a.example, b")]).load().expect("valid");
+    assert_eq!(config.listen.http_names, ["a.example", "b"]);
+
+    let refused = error(&flags(&[("listen.http_names", "a.example:9181")]));
+    assert!(refused.contains("a list of host names without ports"), "{refused}");
+}
+
+#[test]
 fn unknown_keys_name_their_place_and_the_nearest_key() {
     assert_eq!(
         error(&file("[raft]\n\nhartbeat_ms = 1\n")),

@@ -242,7 +242,7 @@ async fn run_node(
     let refused = |error| start_failure(config, error);
     let starting = Node::bind(options, system_seams()).await.map_err(refused)?;
     let address = starting.context().address();
-    spawn_http(starting.context(), http, &address.http);
+    spawn_http(starting.context(), http, &address.http, &config.listen.http_names);
 
     let node = tokio::select! {
         started = systemd::while_starting(starting.run()) => started.map_err(refused)?,
@@ -336,8 +336,10 @@ fn start_failure(config: &Config, error: StartError) -> Failure {
 }
 
 /// Serves HTTP in the background. If the listener ends, the node fails.
-fn spawn_http(context: &Arc<NodeContext>, listener: TcpListener, address: &str) {
-    let names = address.rsplit_once(':').map(|(host, _)| host.to_owned()).into_iter().collect();
+fn spawn_http(context: &Arc<NodeContext>, listener: TcpListener, address: &str, names: &[String]) {
+    let mut names = names.to_vec();
+    names.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
+
     let own = context.clone();
     context.spawn(async move {
         if let Err(error) = quorate_node::http::serve(listener, own.clone(), names).await {

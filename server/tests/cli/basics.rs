@@ -394,6 +394,9 @@ fn http_answers(address: &str) {
     assert!(get("/v1/status", "localhost").1.contains(r#""leader":1"#));
     assert_eq!(get("/v1/znode?path=/none", "localhost").0, 404);
     assert_eq!(get("/v1/status", "evil.example").0, 421);
+    for host in ["quorate:9181", "quorate.default.svc:9181", "flags.example"] {
+        assert_eq!(get("/v1/status", host).0, 200, "{host}");
+    }
 
     // Health checks and Prometheus use the address of the pod, or a name in their network.
     assert_eq!(
@@ -435,6 +438,7 @@ fn serve(data: &str, ports: &[String]) -> KilledOnDrop {
         &ports[2],
         "--zookeeper-listen",
         "",
+        "--set=listen.http_names=quorate.default.svc,flags.example",
     ]);
     KilledOnDrop(command.stderr(Stdio::null()).spawn().expect("a node starts"))
 }

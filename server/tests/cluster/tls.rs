@@ -437,6 +437,31 @@ async fn an_expired_certificate_is_refused_on_resumed_sessions_too() {
 }
 
 #[tokio::test]
+async fn the_names_in_the_certificate_are_accepted_as_hosts() {
+    let made = Certificates::new();
+    let hosts = ["127.0.0.1".to_owned(), "quorate.default.svc".to_owned()];
+    let valid = Duration::from_secs(86_400);
+    let mut config = made.node(1);
+    (config.client.cert, config.client.key) =
+        made.issue("service", |_, clients| clients.server(1, &hosts, valid));
+
+    let cluster = LocalCluster::secure(1, |_| config.clone()).await.expect("starts");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("bound");
+    let context = cluster.node(0).expect("runs").context().clone();
+    tokio::spawn(quorate_server::http::serve(listener, context, Vec::new()));
+
+    for (host, status) in [("quorate.default.svc:9181", 200), ("other.default.svc:9181", 421)] {
+        let mut socket = TcpStream::connect(address).await.expect("connects");
+        let request = format!("GET / HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
+        socket.write_all(request.as_bytes()).await.expect("sends");
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).await.expect("is answered");
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{host}: {answer}");
+    }
+}
+
+#[tokio::test]
 async fn the_http_port_speaks_tls_where_it_is_asked_to() {
     let made = Certificates::new();
     let mut config = made.node(1);

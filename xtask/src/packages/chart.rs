@@ -64,7 +64,7 @@ pub(super) fn install() -> Result<Option<PathBuf>> {
 const VARIANTS: [&str; 3] = ["replicas=3", "replicas=1", "tls.secret=certificates"];
 
 /// Values that the chart must refuse.
-const WRONG: [&str; 2] = ["replicas=2", "replica=3"];
+const WRONG: [&str; 3] = ["replicas=2", "replica=3", "httpNames={flags.example:443}"];
 
 /// Checks the chart in the package.
 pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
@@ -95,6 +95,7 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
         template.args(["template", "test"]).arg(&package).args([
             "--kube-version",
             "1.31.0",
+            "--namespace=default",
             flag,
             value,
         ]);
@@ -134,6 +135,18 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
             objects.contains(&format!("- \"--set={setting}\"\n")),
             "the chart doesn't pass on {setting}"
         );
+    }
+
+    let objects = template("--set", "httpNames={flags.example}")?;
+    let names = objects.lines().find_map(|line| line.split_once("--set=listen.http_names="));
+    let names = names.map_or("", |(_, names)| names);
+    for name in [
+        "test-quorate.default.svc",
+        "test-quorate.default.svc.cluster.local",
+        "$(POD).test-quorate-nodes.default.svc.cluster.local",
+        "flags.example",
+    ] {
+        ensure!(names.split(',').any(|known| known == name), "the pods refuse the host {name}");
     }
 
     let mut lint = Command::new(helm);

@@ -36,6 +36,20 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- join "," $all }}
 {{- end }}
 
+{{/*
+The names by which HTTP requests reach a pod. Nodes also accept the first part of each alone.
+SERVICE.NAMESPACE is left out: with a namespace such as `dev` it is a public domain.
+*/}}
+{{- define "quorate.httpNames" -}}
+{{- $service := printf "%s.%s.svc" (include "quorate.name" .) .Release.Namespace }}
+{{- $nodes := include "quorate.domain" . }}
+{{- $all := list }}
+{{- range $name := list $service $nodes (printf "$(POD).%s" $nodes) }}
+{{- $all = concat $all (list $name (printf "%s.%s" $name ($.Values.clusterDomain | default "cluster.local"))) }}
+{{- end }}
+{{- join "," (concat $all (.Values.httpNames | default list)) }}
+{{- end }}
+
 {{- define "quorate.security" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true

@@ -69,6 +69,7 @@ spec:
             - --set=listen.advertise_client=$(POD).{{ include "quorate.domain" . }}:2281
             - --set=listen.advertise_peer=$(POD).{{ include "quorate.domain" . }}:2381
             - --set=listen.advertise_http=$(POD).{{ include "quorate.domain" . }}:9181
+            - --set=listen.http_names={{ include "quorate.httpNames" . }}
             {{- if .Values.tls.secret }}
             - --set=tls.http=true
             - --set=tls.peer.cert=/etc/quorate/node-$(NODE)-peer.crt

@@ -27,6 +27,8 @@ pub enum Kind {
     /// A list of origins of web pages (`https://app.example`), or `*`; separated by commas in the
     /// environment and in flags.
     Origins,
+    /// A list of host names without ports; separated by commas in the environment and in flags.
+    Hosts,
     /// true or false.
     Flag,
     /// A whole number.
@@ -115,6 +117,13 @@ pub const KEYS: &[Key] = &[
         Kind::Address,
         "127.0.0.1:9181",
         "health, metrics, the JSON read API and the web console",
+    ),
+    key(
+        "listen.http_names",
+        Kind::Hosts,
+        "",
+        "further names of this node in the Host header of HTTP requests, such as that of a load \
+         balancer",
     ),
     key(
         "listen.console",

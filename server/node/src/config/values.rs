@@ -135,7 +135,7 @@ pub(super) fn from_text(key: &Key, text: &str, origin: &str) -> Result<Value, Co
             "false" | "0" => Value::Boolean(false),
             _ => Value::String(text.into()),
         },
-        Kind::Addresses | Kind::Blocks | Kind::Identities | Kind::Origins => {
+        Kind::Addresses | Kind::Blocks | Kind::Hosts | Kind::Identities | Kind::Origins => {
             let separator = if key.kind == Kind::Identities { ';' } else { ',' };
             let parts = text.split(separator).map(str::trim).filter(|part| !part.is_empty());
             Value::Array(parts.map(|part| Value::String(part.into())).collect())
@@ -188,6 +188,12 @@ fn checked(key: &Key, value: Value, origin: &str) -> Result<Value, ConfigError> 
             Ok(value)
         }
         (Kind::Blocks, _) => wrong("a list of IP addresses and blocks, such as 10.0.1.0/24".into()),
+        (Kind::Hosts, Value::Array(parts))
+            if parts.iter().all(|part| part.as_str().is_some_and(is_host)) =>
+        {
+            Ok(value)
+        }
+        (Kind::Hosts, _) => wrong("a list of host names without ports".into()),
         (Kind::Identities, Value::Array(parts))
             if parts.iter().all(|part| part.as_str().is_some_and(is_identity)) =>
         {
@@ -238,11 +244,15 @@ fn is_block(text: &str) -> bool {
     })
 }
 
+fn is_host(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "-._".contains(c))
+}
+
 fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
     let host_is_good = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && host.chars().all(|c| c.is_alphanumeric() || "-._".contains(c)),
+        None => is_host(host),
     };
     host_is_good && port.parse::<u16>().is_ok()
 }

@@ -65,7 +65,7 @@ struct HttpService {
 }
 
 /// Serves until the node closes. `names` are hosts that are accepted in the Host header, besides
-/// loopback and the address that was bound.
+/// IP addresses, `localhost` and the names in the node's certificate for clients.
 ///
 /// Errors: the listener failed.
 pub async fn serve(
@@ -141,11 +141,16 @@ async fn check_certificate(
 
 async fn check_host(State(service): State<HttpService>, request: Request, next: Next) -> Response {
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-    if host.is_some_and(|host| is_own_host(host, &service.names)) {
+    // The certificate is asked each time, because a renewed one can have other names.
+    let is_certified = |host: &str| {
+        let endpoint = service.context.tls().client();
+        endpoint.is_some_and(|endpoint| is_own_host(host, &endpoint.certificate().hosts))
+    };
+    if host.is_some_and(|host| is_own_host(host, &service.names) || is_certified(host)) {
         return next.run(request).await;
     }
-    let text = "the Host header does not name this node; set listen.advertise_http to the name by \
-        which it is reached\n";
+    let text = "the Host header does not name this node; add the name by which it is reached to \
+        listen.http_names\n";
     (StatusCode::MISDIRECTED_REQUEST, text).into_response()
 }
 
