@@ -137,6 +137,12 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
         );
     }
 
+    let objects = template("--is-upgrade", "--set=nodeSelector.disk=ssd")?;
+    let job = objects.split("\n---\n").find(|object| object.contains("\nkind: Job\n"));
+    for part in ["name: test-quorate-init-1\n", "--if-new", "disk: ssd"] {
+        ensure!(job.is_some_and(|job| job.contains(part)), "an upgrade has no job with {part:?}");
+    }
+
     let objects = template("--set", "httpNames={flags.example}")?;
     let names = objects.lines().find_map(|line| line.split_once("--set=listen.http_names="));
     let names = names.map_or("", |(_, names)| names);

@@ -1,9 +1,10 @@
-{{- if .Release.IsInstall }}
-# Creates the cluster when all pods are running. It is tried again until then, and exists only after an installation.
+# Creates the cluster when all pods are running, unless it exists. It is tried again until then.
+# An upgrade may correct an installation that never started, and a job can't be changed. So each
+# revision has a job of its own.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "quorate.name" . }}-init
+  name: {{ include "quorate.name" . }}-init-{{ .Release.Revision }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
 spec:
   backoffLimit: 20
@@ -21,6 +22,9 @@ spec:
       securityContext: {{- include "quorate.podSecurity" . | nindent 8 }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
@@ -44,4 +48,3 @@ spec:
         - name: tls
           secret: { secretName: {{ .Values.tls.secret }}, defaultMode: 0440 }
           {{- end }}
-{{- end }}
