@@ -1,4 +1,6 @@
-# Number of nodes: 1, 3 or 5. To add nodes later, raise it, then run `quorate member add` for each new pod.
+# Number of nodes: 1, 3, 5 or 7. After raising it, run `quorate member add --voter` for each new
+# pod. Before lowering it, remove the members; afterwards delete their volumes.
+# docs/installation.md has the commands.
 replicas: 3
 
 image:
