@@ -17,6 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use flate2::{Compression, write::GzEncoder};
 
 use crate::{debian, step};
 
@@ -227,13 +228,50 @@ pub(crate) fn make_package(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
     let name =
         format!("quorate-swift-{}-{}-{}", env!("CARGO_PKG_VERSION"), consts::OS, consts::ARCH);
-    let mut pack = Command::new("tar");
-    pack.arg("--dereference")
-        .arg("-czf")
-        .arg(folder.join(format!("{name}.tar.gz")))
-        .arg("-C")
-        .arg(package());
-    pack.arg(format!("--transform=s,^,{name}/,"));
-    pack.args(["Package.swift", "README.md", "Sources", "Examples", "OpenFeature", "generated"]);
-    step::run(pack)
+    let parts = ["Package.swift", "README.md", "Sources", "Examples", "OpenFeature", "generated"];
+    Ok(fs::write(folder.join(format!("{name}.tar.gz")), archive(&name, &parts)?)?)
+}
+
+/// Returns a compressed archive that has these files and folders of the package in the folder
+/// `name`. Links are replaced by what they refer to.
+///
+/// The program `tar` isn't used, because it has other options on macOS.
+fn archive(name: &str, parts: &[&str]) -> Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    for part in parts {
+        let source = package().join(part);
+        let inside = Path::new(name).join(part);
+        let added = if source.is_dir() {
+            archive.append_dir_all(inside, &source)
+        } else {
+            archive.append_path_with_name(&source, inside)
+        };
+        added.with_context(|| source.display().to_string())?;
+    }
+    Ok(archive.into_inner()?.finish()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::read::GzDecoder;
+
+    use super::*;
+
+    #[test]
+    fn the_archive_has_one_folder_and_no_links() {
+        let packed = archive("top", &["Package.swift", "Examples"]).expect("the files exist");
+        let mut unpacked = tar::Archive::new(GzDecoder::new(packed.as_slice()));
+        let mut paths = Vec::new();
+        for entry in unpacked.entries().expect("an archive") {
+            let entry = entry.expect("an entry");
+            assert!(!entry.header().entry_type().is_symlink());
+            paths.push(entry.path().expect("a path").into_owned());
+        }
+
+        assert!(paths.iter().all(|path| path.starts_with("top")), "{paths:?}");
+        // In the repository, the folder of the second file is a link.
+        for file in ["top/Package.swift", "top/Examples/phone-settings/README.md"] {
+            assert!(paths.contains(&PathBuf::from(file)), "{file} is missing in {paths:?}");
+        }
+    }
 }
