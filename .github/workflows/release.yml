@@ -10,26 +10,27 @@ jobs:
   linux:
     strategy:
       matrix:
-        # The oldest supported runners: the packages run on systems with their glibc or a later one.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # Debian 12, whatever the runner is. The packages run on systems with its glibc or a later one,
+    # and it has Debian's keys, with which the libraries of the container image are checked.
+    container: rust:1.95.0-bookworm
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.95.0
       - uses: actions/setup-node@v4
         with: { node-version: 20 }
-      - uses: actions/setup-python@v5
-        with: { python-version: "3.12" }
-      # Debian's keys, with which the libraries of the container image are checked.
-      - run: sudo apt-get update && sudo apt-get install --yes binutils debian-archive-keyring zstd
+      - run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          apt-get install --yes binutils debian-archive-keyring python3-venv zstd
       - run: cargo xtask dist
       - uses: actions/upload-artifact@v4
         with: { name: "${{ matrix.runner }}", path: "target/dist/quorate[-_]*", if-no-files-found: error }
 
   # The server runs on Linux. Programs on macOS use the SDKs, those on Windows the Node SDK.
   macos:
-    runs-on: macos-14
+    runs-on: macos-15
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
