@@ -1,6 +1,6 @@
 # Three nodes in containers, for development: without certificates, and reachable only from this machine.
 #
-#   docker load --input target/dist/quorate-0.2.0.oci.tar
+#   docker load --input target/dist/quorate-*.oci.tar
 #   docker compose --file packaging/compose.yaml up --detach
 #   docker compose --file packaging/compose.yaml exec node1 quorate cluster status
 #

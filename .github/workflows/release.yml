@@ -63,13 +63,10 @@ jobs:
     permissions:
       contents: write
     steps:
+      - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with: { path: packages }
-      # One list for all platforms. Files that are the same on all of them, such as the chart, are kept once.
-      - run: |
-          mkdir dist
-          find packages -type f ! -name SHA256SUMS -exec cp -n {} dist/ \;
-          cd dist && sha256sum -- * > SHA256SUMS
+      - run: bash packaging/release/collect.sh packages dist
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --generate-notes dist/*
         env:
           GH_TOKEN: ${{ github.token }}

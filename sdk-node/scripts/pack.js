@@ -9,6 +9,9 @@ const home = path.join(__dirname, '..')
 const [nativePart, folder] = process.argv.slice(2).map((argument) => path.resolve(argument))
 const manifest = JSON.parse(fs.readFileSync(path.join(home, 'package.json'), 'utf8'))
 const platform = `quorate-${process.platform}-${process.arch}`
+// The platforms of a release. npm has one `quorate` for all of them, and picks from its list.
+const released = ['darwin-arm64', 'linux-arm64', 'linux-x64', 'win32-x64']
+const platforms = [...released.map((name) => `quorate-${name}`), platform]
 const work = fs.mkdtempSync(path.join(os.tmpdir(), 'quorate-pack-'))
 
 /** Writes the manifest of a package, and packs its folder. */
@@ -32,7 +35,7 @@ try {
   // Without the install script, which builds the native part from the sources.
   const { scripts, ...rest } = manifest
   fs.copyFileSync(path.join(home, '../LICENSE'), path.join(main, 'LICENSE'))
-  pack(main, { ...rest, optionalDependencies: { [platform]: version } })
+  pack(main, { ...rest, optionalDependencies: Object.fromEntries(platforms.map((name) => [name, version])) })
 
   const native = path.join(work, platform)
   fs.mkdirSync(native)

@@ -160,7 +160,7 @@ pub(crate) fn server(built: &Path, folder: &Path, effort: Effort) -> Result<()> 
     npm::make(&release)?;
     image::make(&release).context("the container image can't be made")?;
     archive::make_chart(&release)?;
-    sbom::write(&folder.join(format!("quorate-{VERSION}.cdx.json")))?;
+    sbom::write(&folder.join(format!("quorate-{VERSION}-linux-{}.cdx.json", consts::ARCH)))?;
     Ok(fs::remove_dir_all(work)?)
 }
 

@@ -60,6 +60,7 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
     timed("all packages are made", || {
         dist::server(&built.join("quorate"), &place.dist(), Effort::Fast)
     })?;
+    timed("no other processor has a package of the same name", || check_names(&place))?;
     timed("the checksums are right", || {
         // One small file is enough to know that other programs understand the list.
         let folder = place.folder("checksums")?;
@@ -90,6 +91,17 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
     })?;
 
     Ok(fs::remove_dir_all(&place.work)?)
+}
+
+/// Checks that every package but the chart has the processor in its name. A release has the
+/// packages of all platforms in one folder.
+fn check_names(place: &Place) -> Result<()> {
+    let parts = ["x86_64", "amd64", "x64", "aarch64", "arm64", "quorate-helm-"];
+    for entry in fs::read_dir(place.dist())? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        ensure!(parts.iter().any(|&part| name.contains(part)), "{name} names no processor");
+    }
+    Ok(())
 }
 
 fn timed(what: &str, check: impl FnOnce() -> Result<()>) -> Result<()> {

@@ -43,7 +43,7 @@ impl Blobs {
     }
 }
 
-/// Makes `quorate-VERSION.oci.tar`.
+/// Makes `quorate-VERSION-linux-PROCESSOR.oci.tar`.
 pub(super) fn make(release: &Release) -> Result<()> {
     let processor = Processor::this()?.go;
     let program = vec![
@@ -136,7 +136,9 @@ pub(super) fn make(release: &Release) -> Result<()> {
         file("manifest.json", &docker)?,
     ];
     files.extend(blobs.0);
-    Ok(fs::write(release.folder.join(format!("quorate-{VERSION}.oci.tar")), tar(&files)?)?)
+
+    let archive = format!("quorate-{VERSION}-linux-{}.oci.tar", consts::ARCH);
+    Ok(fs::write(release.folder.join(archive), tar(&files)?)?)
 }
 
 /// Returns what the program needs from a system: glibc, accounts, and a folder for temporary files.

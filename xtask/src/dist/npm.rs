@@ -1,6 +1,7 @@
-//! The npm package `quorate-server`, for `npx`. It contains the program itself and no JavaScript.
+//! The npm package with the program for this processor, for `npx`. It contains no JavaScript.
 //!
-//! Not here: the Node SDK, which is the package `quorate`.
+//! Not here: the package `quorate-server`, which picks one of these (`packaging/release`), and the
+//! Node SDK, which is the package `quorate`.
 
 use std::fs;
 
@@ -12,10 +13,12 @@ use super::{
     archive::{File, gzip, tar},
 };
 
-/// Makes `quorate-server-VERSION.tgz`.
+/// Makes `quorate-server-linux-PROCESSOR-VERSION.tgz`.
 pub(super) fn make(release: &Release) -> Result<()> {
+    let processor = Processor::this()?.node;
+    let name = format!("quorate-server-linux-{processor}");
     let manifest = json!({
-        "name": "quorate-server",
+        "name": name,
         "version": VERSION,
         "description": SUMMARY,
         "license": "Apache-2.0",
@@ -23,7 +26,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
         "bin": { "quorate": "bin/quorate" },
         // npm refuses to install it elsewhere.
         "os": ["linux"],
-        "cpu": [Processor::this()?.node],
+        "cpu": [processor],
         "libc": ["glibc"],
     });
 
@@ -33,5 +36,5 @@ pub(super) fn make(release: &Release) -> Result<()> {
         File::program("package/bin/quorate", release.binary.bytes.clone()),
     ];
     let packed = gzip(&tar(&files)?, release.effort)?;
-    Ok(fs::write(release.folder.join(format!("quorate-server-{VERSION}.tgz")), packed)?)
+    Ok(fs::write(release.folder.join(format!("{name}-{VERSION}.tgz")), packed)?)
 }
