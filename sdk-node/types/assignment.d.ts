@@ -97,7 +97,10 @@ export interface Partition {
 
 /** Who owns which partition. It is kept up to date, and answers without asking the cluster. */
 export interface RoutingTable {
-  /** Returns the owner of a key's partition; null while it has none. Keys are distributed as Kafka's producers do it. */
+  /**
+   * Returns the owner of a key's partition; null while it has none. Keys are distributed as Kafka's
+   * Java producer does it.
+   */
   owner(resource: string, key: string | Uint8Array): PartitionOwner | null
   ownerOf(resource: string, partition: number): PartitionOwner | null
   partitions(resource: string): Partition[]

@@ -175,8 +175,8 @@ public struct PartitionMembership: AsyncSequence, Sendable {
 public struct RoutingTable: Sendable {
     let native: NativeTable
 
-    /// Returns the owner of a key's partition, or `nil` while it has none. Kafka's producers choose the same partition for
-    /// a key.
+    /// Returns the owner of a key's partition, or `nil` while it has none. Kafka's Java producer
+    /// chooses the same partition for a key.
     public func owner(_ resource: String, key: String) throws -> PartitionOwner? {
         try owner(resource, key: Data(key.utf8))
     }

@@ -102,7 +102,7 @@ class RoutingTable:
         self._table = table
 
     def owner(self, resource: str, key: str | bytes) -> Owner | None:
-        """The owner of a key's partition, or None. Kafka's producers choose the same partition for a key."""
+        """The owner of a key's partition (the one that Kafka's Java producer chooses), or None."""
         owner = self._table.owner(resource, key.encode() if isinstance(key, str) else key)
         return None if owner is None else _owner(owner)
 

@@ -86,8 +86,8 @@ pub enum Commands {
     Members(show::Members),
     /// Show the owner of a key or of a partition.
     ///
-    /// A key belongs to the same partition as with Kafka's producers. Exit code 6: the partition
-    /// has no owner.
+    /// A key belongs to the same partition as with Kafka's Java producer, or with librdkafka and
+    /// `partitioner=murmur2_random`. Exit code 6: the partition has no owner.
     ///
     /// Example: quorate part route orders --key customer-42
     Route(show::Route),
