@@ -256,9 +256,10 @@ class Assignment {
     return this.#ofResource('assignment.resource', resource, options, { convert: toResource })
   }
 
-  /** Creates a resource, and the group if it is the first. */
+  /** Creates a resource, and the group if it is the first. It has one partition by default. */
   async create(resource, options) {
-    await this.#ofResource('assignment.create', resource, options, { table: settings })
+    const args = { resource: check.text('resource', resource), partitions: 1 }
+    await this.#request('assignment.create', args, options, { table: settings })
   }
 
   /** Changes settings of a resource. What isn't given stays. */

@@ -197,7 +197,7 @@ export interface Assignment {
   info(options?: Waiting): Promise<PartitionGroupInfo>
   members(options?: Waiting): Promise<PartitionMember[]>
   resource(resource: string, options?: Waiting): Promise<ResourceInfo>
-  /** Creates a resource, and the group if it is the first. */
+  /** Creates a resource, and the group if it is the first. It has one partition by default. */
   create(resource: string, options?: ResourceSettings & Waiting): Promise<void>
   /** Changes settings of a resource. What isn't given stays. */
   configure(resource: string, options?: ResourceSettings & Waiting): Promise<void>

@@ -197,6 +197,7 @@ class Assignment(Recipe):
     ) -> None:
         """Creates a resource, and the group if it is the first. Raises ConflictError if there is one already.
 
+        - ``partitions``: how many it has; 1 by default. ``configure`` can add more.
         - ``replicas``: how many members have each partition. The first is its owner.
         - ``strategy``: ``sticky``, ``range``, ``round-robin`` or ``weighted``.
         - ``spread``: the replicas of a partition are in different zones: ``region``, ``zone``, ``rack`` or ``none``.
@@ -208,7 +209,7 @@ class Assignment(Recipe):
         - ``config``: any JSON for the application.
         """
         settings = _settings(
-            partitions,
+            1 if partitions is None else partitions,
             replicas,
             strategy,
             spread,
