@@ -1,6 +1,7 @@
 """Administration, and the ways to say which cluster is meant."""
 
 import os
+import re
 
 import pytest
 
@@ -91,6 +92,23 @@ async def test_a_token_has_exactly_its_grants(endpoints, key):
         await admin.remove_role(role)
         with pytest.raises(errors.AuthFailedError, match="revoked"):
             await quorate.connect(endpoints, token=made.secret)
+
+
+def test_a_token_may_end_with_a_newline_as_in_a_file(observer, endpoints, key):
+    name = f"file-{key[-12:]}"
+    made = observer.admin.create_token(name, "read:/")
+
+    with sync.connect(endpoints, token=f"{made.secret}\n") as client:
+        assert f"token:{name}" in client.identities()
+
+
+def test_files_may_be_in_the_home_folder(observer, monkeypatch, tmp_path):
+    monkeypatch.setenv("HOME", str(tmp_path))
+
+    with pytest.raises(quorate.QuorateError, match=re.escape(f"{tmp_path}/ca.crt")):
+        sync.connect(f"unix:{tmp_path}/none", tls=quorate.Tls(ca="~/ca.crt"))
+    with pytest.raises(quorate.QuorateError, match=re.escape(f"{tmp_path}/none.wasm")):
+        observer.admin.install("~/none.wasm")
 
 
 def test_a_token_is_not_sent_to_another_machine_in_plain_text():

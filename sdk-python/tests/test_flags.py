@@ -128,6 +128,50 @@ def test_openfeature_uses_values_that_arrive_late(endpoints, observer, key):
             api.clear_providers()
 
 
+def test_openfeature_gets_ready_if_the_late_values_equal_the_defaults(observer, key):
+    flags = observer.flags(key[-40:], defaults=document(False))
+    try:
+        with pytest.raises(ProviderNotReadyError):
+            api.set_provider_and_wait(QuorateProvider(flags, timeout=0))
+
+        observer.ensure_path("/flags")
+        observer.create(f"/flags/{key[-40:]}", document(False))
+        wait_until(lambda: api.get_client().get_provider_status() == ProviderStatus.READY)
+    finally:
+        api.clear_providers()
+
+
+@pytest.mark.parametrize("source", ["cache", "live"])
+def test_openfeature_is_stale_after_a_start_without_the_cluster(observer, flag_set, tmp_path, source):
+    flags = observer.flags(flag_set, cache=tmp_path)
+    wait_until(lambda: list(tmp_path.glob("*.flags")))
+    observer.pause()
+    wait_until(lambda: flags.status.age)
+    if source == "cache":
+        flags = observer.flags(flag_set, cache=tmp_path)
+    assert flags.status.source == source
+
+    api.set_provider_and_wait(QuorateProvider(flags))
+    try:
+        wait_until(lambda: api.get_client().get_provider_status() == ProviderStatus.STALE)
+        observer.resume()
+        wait_until(lambda: api.get_client().get_provider_status() == ProviderStatus.READY)
+    finally:
+        observer.resume()
+        api.clear_providers()
+
+
+def test_the_cache_may_be_in_the_home_folder(observer, flag_set, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+
+    flags = observer.flags(flag_set, cache="~/.cache/app")
+    assert flags.wait_until_live(PATIENCE)
+
+    [file] = wait_until(lambda: list(tmp_path.rglob("*.flags")))
+    assert file.parent == tmp_path / "home/.cache/app"
+
+
 @pytest.mark.parametrize("reopen", [None, False])
 def test_flags_and_their_provider_outlive_the_session(endpoints, observer, flag_set, reopen):
     with sync.connect(endpoints, reopen=reopen) as client:
@@ -166,5 +210,5 @@ async def test_a_pause_in_the_background(endpoints, observer, flag_set):
 
 async def test_changes_end_when_the_client_is_closed(endpoints):
     async with quorate.connect(endpoints, sessionless=True, wait=False) as client:
-        changes = (await client.flags("app")).changes
+        changes = (await client.flags("unpublished")).changes
     assert [names async for names in changes] == []

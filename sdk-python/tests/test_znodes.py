@@ -46,7 +46,7 @@ async def test_wrong_arguments_are_refused_before_anything_is_sent(own_server):
             lambda: client.set("/a", None),
             lambda: client.set("/a", b"", version="1"),
             lambda: client.queue("a").put({1, 2}),
-            lambda: client.queue("a").put(b"bytes"),
+            lambda: client.queue("a").put(object()),
             lambda: client.lock("a", timeout="1").acquire(),
             lambda: client.lock().acquire(),
             lambda: client.call("a", "b", {1}),

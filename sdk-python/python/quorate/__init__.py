@@ -6,6 +6,7 @@ This package is for asyncio. ``quorate.sync`` has the same names for threads.
 from __future__ import annotations
 
 from . import acl, errors
+from ._convert import to_bytes
 from ._load import VERSION
 from ._options import Tls
 from .admin import Admin
@@ -88,4 +89,5 @@ __all__ = [
     "connect",
     "errors",
     "step",
+    "to_bytes",
 ]

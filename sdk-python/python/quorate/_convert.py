@@ -1,9 +1,11 @@
-"""Arguments on their way to the native part: durations and JSON."""
+"""Arguments on their way to the native part: durations, paths of files, and JSON."""
 
 from __future__ import annotations
 
+import base64
 import json
 import math
+import os
 from datetime import timedelta
 from typing import Any
 
@@ -24,9 +26,46 @@ def milliseconds(name: str, duration: Seconds | None) -> int | None:
     return math.ceil(duration * 1000)
 
 
+def file_path(path: str | os.PathLike[str]) -> str:
+    """Replaces a leading ``~`` by the home folder, as a shell does."""
+    return os.path.expanduser(path)
+
+
 def to_json(value: object) -> str:
     """Raises TypeError or ValueError for what JSON doesn't have. Arguments that are null mean "not given"."""
-    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"), default=_from_bytes)
+
+
+def _from_bytes(value: object) -> str | dict[str, str]:
+    """Returns the JSON from which all clients read these bytes."""
+    if not isinstance(value, bytes | bytearray | memoryview):
+        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+    data = bytes(value)
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return {"base64": base64.b64encode(data).decode()}
+
+
+def to_bytes(data: Any) -> bytes:
+    """Returns the bytes that were stored as an item of a queue, a shared value or metadata.
+
+    Bytes arrive as a ``str`` if they are UTF-8, and as ``{"base64": "..."}`` otherwise. For any
+    other value this returns its JSON, without whitespace.
+    """
+    if isinstance(data, str):
+        return data.encode()
+
+    if isinstance(data, dict) and list(data) == ["base64"] and isinstance(data["base64"], str):
+        try:
+            base64.b64decode(data["base64"], validate=True).decode()
+        except UnicodeDecodeError:
+            return base64.b64decode(data["base64"])
+        except ValueError:
+            pass  # Like the base64 of a text, this is an ordinary object.
+
+    return to_json(data).encode()
 
 
 def from_json(text: str) -> Any:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
+import socket
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from ._convert import Seconds, milliseconds
+from ._convert import Seconds, file_path, milliseconds
 
 if TYPE_CHECKING:
     from ._native import CreateOptions
@@ -33,7 +34,7 @@ class Tls:
         for name, value in (("ca", self.ca), ("cert", self.cert), ("key", self.key)):
             is_pem = isinstance(value, bytes)
             options[f"{name}_pem"] = value if is_pem else None
-            options[f"{name}_file"] = None if value is None or is_pem else os.fspath(value)
+            options[f"{name}_file"] = None if value is None or isinstance(value, bytes) else file_path(value)
         return options
 
 
@@ -71,7 +72,8 @@ def connect_options(
 ) -> dict[str, Any]:
     all_credentials = list(credentials)
     if token is not None:
-        all_credentials.append(("token", token.encode()))
+        # A secret that was read from a file often ends with a newline.
+        all_credentials.append(("token", token.strip().encode()))
     if digest is not None:
         if isinstance(digest, str) or len(digest) != 2:
             raise TypeError("digest must be a tuple of user and password")
@@ -89,6 +91,11 @@ def connect_options(
         "background": background,
         "cluster": None if cluster is None else bytes.fromhex(cluster),
     }
+
+
+def holder_meta(meta: Any) -> Any:
+    """By default a holder is described by its host and process, as on the command line."""
+    return {"host": socket.gethostname(), "pid": os.getpid()} if meta is None else meta
 
 
 def create_options(

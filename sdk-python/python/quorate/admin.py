@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Any
 
-from ._convert import Seconds, from_json, milliseconds, to_json
+from ._convert import Seconds, file_path, from_json, milliseconds, to_json
 from ._run import result
 from .status import (
     Access,
@@ -141,7 +141,7 @@ class Admin:
 
     async def install(self, file: str | os.PathLike[str]) -> Component:
         """Installs a component from a file."""
-        return Component.read(await self._request("install", file=os.fspath(file)))
+        return Component.read(await self._request("install", file=file_path(file)))
 
     async def uninstall(self, component: str) -> Component:
         return Component.read(await self._request("uninstall", component=component))

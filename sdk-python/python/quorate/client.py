@@ -9,9 +9,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, cast
 
 from . import recipes, values
-from ._convert import Seconds, from_json, milliseconds, to_json
+from ._convert import Seconds, file_path, from_json, milliseconds, to_json
+from ._flag_context import context_json
 from ._load import native as _native
-from ._options import Tls, connect_options, connection_string, create_options
+from ._options import Tls, connect_options, connection_string, create_options, holder_meta
 from ._run import Connecting, connecting, result
 from .admin import Admin
 from .assignment import Assignment
@@ -277,13 +278,13 @@ class Client:
     ) -> Flags:
         """Opens the feature flags and settings in ``/flags/<name>``. Returns at once, also without a network.
 
-        - ``cache``: the folder where the newest values are kept for the next start.
+        - ``cache``: the folder where the newest values are kept for the next start. It may begin with ``~``.
         - ``context``: what targeting rules know about the user or device, such as ``{"targetingKey": "ann"}``.
         - ``defaults``: a flag document that the app brings along.
         """
-        folder = None if cache is None else os.fspath(cache)
+        folder = None if cache is None else file_path(cache)
         document = defaults if defaults is None or isinstance(defaults, bytes) else to_json(defaults).encode()
-        return Flags(self._native.flags(name, folder, None if context is None else to_json(context), document))
+        return Flags(self._native.flags(name, folder, None if context is None else context_json(context), document))
 
     # Recipes
 
@@ -297,13 +298,14 @@ class Client:
     ) -> Lock:
         """A lock. With several keys all are acquired at once, without deadlocks.
 
-        ``timeout``: how long to wait for it. ``meta``: any JSON that others see in ``holders`` and ``waiters``.
+        ``timeout``: how long to wait for it. ``meta``: any JSON that others see in ``holders`` and ``waiters``;
+        by default the host and the process id.
         """
         if not keys or not all(isinstance(key, str) for key in keys):
             raise TypeError("lock() needs one or more keys, each a str")
         key: dict[str, Any] = {"key": keys[0]} if len(keys) == 1 else {"keys": keys}
-        args = {"shared": shared, "timeout_ms": milliseconds("timeout", timeout), "meta": meta, "instance": instance}
-        return Lock(self._native, {**key, **args})
+        args = {"shared": shared, "meta": holder_meta(meta), "instance": instance}
+        return Lock(self._native, {**key, **args, "timeout_ms": milliseconds("timeout", timeout)})
 
     def semaphore(
         self,
@@ -316,7 +318,7 @@ class Client:
         instance: str | None = None,
     ) -> Semaphore:
         """A semaphore. ``limit``: how many permits there are. ``permits``: how many this one acquires."""
-        args = {"key": key, "limit": limit, "permits": permits, "meta": meta, "instance": instance}
+        args = {"key": key, "limit": limit, "permits": permits, "meta": holder_meta(meta), "instance": instance}
         return Semaphore(self._native, {**args, "timeout_ms": milliseconds("timeout", timeout)})
 
     def election(

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, cast
 
-from ._convert import Seconds, from_json, milliseconds, optional_int, to_json
+from ._convert import Seconds, from_json, milliseconds, optional_int
+from ._flag_context import context_json
 from ._run import result
 from .streams import Observation
 
@@ -22,8 +23,14 @@ if TYPE_CHECKING:
 Bool: TypeAlias = bool
 Json: TypeAlias = Any
 
+DefaultInteger = TypeVar("DefaultInteger", bound=int | None)
+DefaultNumber = TypeVar("DefaultNumber", bound=float | None)
+
 Context: TypeAlias = Mapping[str, Any]
-"""What targeting rules know about the user or device, such as ``{"targetingKey": "ann", "plan": "pro"}``."""
+"""What targeting rules know about the user or device, such as ``{"targetingKey": "ann", "plan": "pro"}``.
+
+Times, UUIDs, enums, sets and the like are converted to JSON. What can't be is left out and logged.
+"""
 
 Source: TypeAlias = Literal["default", "cache", "live"]
 """Where a value comes from: the app itself, the cache on disk, or the cluster in this run of the app."""
@@ -69,6 +76,14 @@ def _kind(default: object) -> str:
     return next((kind for type_, kind in kinds if isinstance(default, type_)), "any")
 
 
+def _read(kind: str, value: str | None, default: Any) -> Any:
+    """Returns a value with the type that was asked for: JSON has one type for 1 and 1.0."""
+    if value is None:
+        return default
+    found = from_json(value)
+    return int(found) if kind == "integer" else float(found) if kind == "float" else found
+
+
 class FlagValues:
     """What flags and their snapshots have in common."""
 
@@ -76,9 +91,8 @@ class FlagValues:
         raise NotImplementedError
 
     def _value(self, name: str, kind: str, default: Any, context: Context | None) -> Any:
-        more = None if context is None else to_json(context)
-        value = self._snapshot().evaluate(name, kind, more)[0]
-        return default if value is None else from_json(value)
+        more = None if context is None else context_json(context)
+        return _read(kind, self._snapshot().evaluate(name, kind, more)[0], default)
 
     def bool(self, name: str, default: Bool, *, context: Context | None = None) -> Bool:
         """A switch. ``context`` adds to that of the flags, for this call."""
@@ -88,13 +102,15 @@ class FlagValues:
         """A text."""
         return cast(str, self._value(name, "string", default, context))
 
-    def integer(self, name: str, default: int, *, context: Context | None = None) -> int:
+    def integer(self, name: str, default: DefaultInteger, *, context: Context | None = None) -> int | DefaultInteger:
         """A number without decimals."""
-        return int(self._value(name, "integer", default, context))
+        value = self._value(name, "integer", default, context)
+        return default if value is None else int(value)
 
-    def number(self, name: str, default: float, *, context: Context | None = None) -> float:
+    def number(self, name: str, default: DefaultNumber, *, context: Context | None = None) -> float | DefaultNumber:
         """Any number."""
-        return float(self._value(name, "float", default, context))
+        value = self._value(name, "float", default, context)
+        return default if value is None else float(value)
 
     def json(self, name: str, default: Json, *, context: Context | None = None) -> Json:
         """An object or an array."""
@@ -102,10 +118,13 @@ class FlagValues:
 
     def details(self, name: str, default: Any, *, context: Context | None = None) -> Evaluation:
         """The value with its reason, source and age. The type of ``default`` is the one that the flag must have."""
-        more = None if context is None else to_json(context)
-        found = self._snapshot().evaluate(name, _kind(default), more)
+        return self._details(name, _kind(default), default, context)
+
+    def _details(self, name: str, kind: str, default: Any, context: Context | None) -> Evaluation:
+        more = None if context is None else context_json(context)
+        found = self._snapshot().evaluate(name, kind, more)
         value, variant, reason, code, message, source, age, metadata = found
-        value = default if value is None else from_json(value)
+        value = _read(kind, value, default)
         return Evaluation(value, variant, reason, cast(Source, source), _age(age), code, message, from_json(metadata))
 
     def names(self) -> list[str]:
@@ -142,7 +161,7 @@ class Flags(FlagValues):
 
     def set_context(self, context: Context) -> None:
         """Replaces what targeting rules know about the user or device, for example after a login."""
-        self._native.set_context(to_json(context))
+        self._native.set_context(context_json(context))
 
     @property
     def status(self) -> FlagStatus:

@@ -3,14 +3,13 @@
 ::
 
     flags = await client.flags("app", cache="cache")
-    openfeature.api.set_provider(QuorateProvider(flags))
+    openfeature.api.set_provider_and_wait(QuorateProvider(flags))
 
 It answers from memory, so it never waits for the network.
 """
 
 from __future__ import annotations
 
-import json
 import threading
 from collections.abc import Mapping, Sequence
 from typing import Any, TypeVar
@@ -19,20 +18,90 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.event import ProviderEventDetails
 from openfeature.exception import ErrorCode, ProviderNotReadyError
 from openfeature.flag_evaluation import FlagResolutionDetails, FlagValueType, Reason
-from openfeature.provider import AbstractProvider, Metadata
+from openfeature.provider import AbstractProvider, Metadata, ProviderStatus
 
 from . import flags as asyncio_flags
 from .sync import flags as sync_flags
-from .sync.streams import Observation
 
 __all__ = ["QuorateProvider"]
 
 T = TypeVar("T")
 
+START_INTERVAL = 0.5
+"""Seconds between two looks at flags that aren't live yet. No stream reports their source."""
+
+
+class _Events:
+    """Emits the events of a provider, from its start until its shutdown."""
+
+    def __init__(self, provider: AbstractProvider, flags: sync_flags.Flags) -> None:
+        self._provider = provider
+        self._flags = flags
+        self._changes = flags.changes
+        self._staleness = flags.staleness
+        self._ended = threading.Event()
+        self._lock = threading.RLock()
+        self._is_stale = False
+        # The status that OpenFeature has. While it is NOT_READY, OpenFeature would overwrite ours.
+        self._status = ProviderStatus.NOT_READY
+
+        threading.Thread(target=self._follow_changes, daemon=True).start()
+        threading.Thread(target=self._follow_staleness, daemon=True).start()
+
+    def started(self, status: ProviderStatus) -> None:
+        """Takes over the status after OpenFeature has set it to the result of the start."""
+        threading.Thread(target=self._follow_start, args=(status,), daemon=True).start()
+
+    def stop(self) -> None:
+        self._ended.set()
+        self._changes.stop()
+        self._staleness.stop()
+
+    def _follow_start(self, status: ProviderStatus) -> None:
+        while not self._ended.wait(START_INTERVAL):
+            is_live = self._flags.status.source == "live"
+            with self._lock:
+                if self._status == ProviderStatus.NOT_READY:
+                    self._status = status
+                self._update_status()
+            if is_live:
+                return
+
+    def _follow_changes(self) -> None:
+        for names in self._changes:
+            self._update_status(names)
+            self._provider.emit_provider_configuration_changed(ProviderEventDetails(flags_changed=names))
+
+        # The stream also ends when the client is closed.
+        self._ended.set()
+
+    def _follow_staleness(self) -> None:
+        for is_stale in self._staleness:
+            self._is_stale = is_stale
+            self._update_status()
+
+    def _update_status(self, changed: list[str] | None = None) -> None:
+        with self._lock:
+            flags = self._flags.status
+            if self._status == ProviderStatus.NOT_READY or flags.source == "default":
+                return
+
+            is_stale = self._is_stale or flags.source == "cache"
+            status = ProviderStatus.STALE if is_stale else ProviderStatus.READY
+            if status == self._status:
+                return
+
+            self._status = status
+            if is_stale:
+                self._provider.emit_provider_stale(ProviderEventDetails(message=flags.problem))
+            else:
+                self._provider.emit_provider_ready(ProviderEventDetails(flags_changed=changed))
+
 
 class QuorateProvider(AbstractProvider):
     """Evaluates the flags that ``Client.flags`` has opened, of asyncio or of ``quorate.sync``.
 
+    It is ``STALE`` while its values are those of the cache, or don't follow the cluster.
     ``timeout``: how many seconds the start waits for the cluster where there are no cached values yet.
     """
 
@@ -40,64 +109,41 @@ class QuorateProvider(AbstractProvider):
         super().__init__()
         self._flags = sync_flags.Flags(flags._native)
         self._timeout = timeout
-        self._changes: Observation[list[str]] | None = None
-        self._staleness: Observation[bool] | None = None
-        # Whether the first values are still to be reported, because they weren't there in time.
-        self._late = False
+        self._events: _Events | None = None
 
     def get_metadata(self) -> Metadata:
         return Metadata("quorate")
 
     def initialize(self, evaluation_context: EvaluationContext) -> None:
         """Raises ProviderNotReadyError if there are no values in time. They are still used when they arrive."""
-        if self._changes is None:
-            self._changes = self._flags.changes
-            self._staleness = self._flags.staleness
-            threading.Thread(target=self._report, args=(self._changes,), daemon=True).start()
-            threading.Thread(target=self._report_staleness, args=(self._staleness,), daemon=True).start()
+        self.shutdown()
+        events = _Events(self, self._flags)
+        self._events = events
+
         if self._flags.status.source == "default" and not self._flags.wait_until_live(self._timeout):
-            self._late = True
+            events.started(ProviderStatus.ERROR)
             raise ProviderNotReadyError(self._flags.status.problem or "the cluster didn't answer in time")
+        events.started(ProviderStatus.READY)
 
     def shutdown(self) -> None:
-        if self._changes is not None:
-            self._changes.stop()
-            self._changes = None
-        if self._staleness is not None:
-            self._staleness.stop()
-            self._staleness = None
-
-    def _report_staleness(self, staleness: Observation[bool]) -> None:
-        for is_stale in staleness:
-            if is_stale:
-                self.emit_provider_stale(ProviderEventDetails(message=self._flags.status.problem))
-            else:
-                self.emit_provider_ready(ProviderEventDetails())
-
-    def _report(self, changes: Observation[list[str]]) -> None:
-        for names in changes:
-            details = ProviderEventDetails(flags_changed=names)
-            if self._late:
-                self._late = False
-                self.emit_provider_ready(details)
-            self.emit_provider_configuration_changed(details)
+        if self._events is not None:
+            self._events.stop()
 
     def _resolve(self, name: str, kind: str, default: T, context: EvaluationContext | None) -> FlagResolutionDetails[T]:
-        more: str | None = None
+        attributes: dict[str, Any] | None = None
         if context is not None:
-            attributes: dict[str, Any] = dict(context.attributes)
+            attributes = dict(context.attributes)
             if context.targeting_key:
                 attributes["targetingKey"] = context.targeting_key
-            more = json.dumps(attributes, default=str)
-        found = self._flags._snapshot().evaluate(name, kind, more)
-        value, variant, reason, error, message, source, _, metadata = found
+
+        found = self._flags._details(name, kind, default, attributes)
         return FlagResolutionDetails(
-            value=default if value is None else json.loads(value),
-            variant=variant,
-            reason=Reason.CACHED if source == "cache" else Reason(reason),
-            error_code=None if error is None else ErrorCode(error),
-            error_message=message or None,
-            flag_metadata=json.loads(metadata),
+            value=found.value,
+            variant=found.variant,
+            reason=Reason.CACHED if found.source == "cache" else Reason(found.reason),
+            error_code=None if found.error_code is None else ErrorCode(found.error_code),
+            error_message=found.error_message or None,
+            flag_metadata=found.metadata,
         )
 
     def resolve_boolean_details(

@@ -194,7 +194,7 @@ class Queue(Recipe):
     async def put(
         self, *data: Any, priority: int | None = None, delay: Seconds | None = None, dedup: str | None = None
     ) -> Put:
-        """Puts items. Waits while the queue is full.
+        """Puts items: JSON values, or bytes (see ``to_bytes``). Waits while the queue is full.
 
         Up to 24 items with 32 KiB together are put all or none. A longer list is put in pieces, which aren't atomic:
         after an error with ``maybe_applied``, the first ones may be in the queue.
@@ -268,7 +268,7 @@ class Queue(Recipe):
         await self._request("discard", id=id)
 
     async def delete(self) -> None:
-        """Removes the queue with everything that is in it."""
+        """Removes an empty queue. Raises ConflictError if it is in use."""
         await self._request("delete")
 
 

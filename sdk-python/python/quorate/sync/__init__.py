@@ -7,6 +7,7 @@ Ctrl-C ends any wait.
 from __future__ import annotations
 
 from .. import acl, errors
+from .._convert import to_bytes
 from .._load import VERSION
 from .._options import Tls
 from ..errors import LeaseLostError, QuorateError
@@ -89,4 +90,5 @@ __all__ = [
     "connect",
     "errors",
     "step",
+    "to_bytes",
 ]

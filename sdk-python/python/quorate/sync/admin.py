@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Any
 
-from .._convert import Seconds, from_json, milliseconds, to_json
+from .._convert import Seconds, file_path, from_json, milliseconds, to_json
 from ..status import (
     Access,
     AccessTest,
@@ -142,7 +142,7 @@ class Admin:
 
     def install(self, file: str | os.PathLike[str]) -> Component:
         """Installs a component from a file."""
-        return Component.read(self._request("install", file=os.fspath(file)))
+        return Component.read(self._request("install", file=file_path(file)))
 
     def uninstall(self, component: str) -> Component:
         return Component.read(self._request("uninstall", component=component))
