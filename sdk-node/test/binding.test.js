@@ -141,7 +141,14 @@ test('a client that is collected as garbage closes its session, unless it holds 
   await observer.admin.closeSession(holding)
 })
 
+/** Waiting for a loss doesn't keep the process alive, and the notice may follow the last reply. */
+function keepAlive(t) {
+  const deadline = setTimeout(() => {}, 60_000)
+  t.after(() => clearTimeout(deadline))
+}
+
 test('a session that ends while a lock is held aborts the signal and withLock', async (t) => {
+  keepAlive(t)
   const client = await open(t)
   const admin = await open(t)
   let signal
@@ -155,6 +162,7 @@ test('a session that ends while a lock is held aborts the signal and withLock', 
 })
 
 test('a retry waits for the body that has lost its lease', async (t) => {
+  keepAlive(t)
   const client = await open(t)
   const election = client.election('overlap')
   const kinds = [
