@@ -21,6 +21,12 @@ export type * from './types/recipes'
 /** What a znode stores: text is written as UTF-8. */
 export type Data = string | Uint8Array
 
+/** Converts bytes for a queue, a shared value or metadata: to text if they are UTF-8, else to base64. */
+export function fromBytes(data: Data): string | { base64: string }
+
+/** Returns the bytes of `fromBytes` or of the command line. For any other value this is its JSON. */
+export function toBytes(data: Json): Buffer
+
 export interface TlsOptions {
   caFile?: string
   /** The CA's certificate as PEM text. */
@@ -219,7 +225,7 @@ export interface Reply {
 export interface LockOptions extends Waiting {
   /** Other shared holders may hold it at the same time. */
   shared?: boolean
-  /** Shown to others who look at the holders. */
+  /** Shown to others who look at the holders; by default the host and the process id. */
   meta?: Json
   /** Another instance of the recipe `lock`. */
   instance?: string

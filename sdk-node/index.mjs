@@ -70,5 +70,7 @@ export const {
   compare,
   connect,
   connectLazy,
+  fromBytes,
   step,
+  toBytes,
 } = quorate

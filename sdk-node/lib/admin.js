@@ -146,7 +146,7 @@ class Admin {
 
   /** Installs the component in this file. */
   async install(file, options) {
-    return this.#request('install', { file: check.text('file', file) }, options)
+    return this.#request('install', { file: check.file('file', file) }, options)
   }
 
   async uninstall(component, options) {

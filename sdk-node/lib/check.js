@@ -1,6 +1,8 @@
 // Checks of arguments. Wrong types are a TypeError, wrong values a RangeError, before anything is sent. Both have the
 // code `BadArguments` like the cluster's own error, and the argument's name in `path`. Absent: rules of the cluster,
 // such as what a path may contain; the client checks them.
+const os = require('node:os')
+const { types } = require('node:util')
 
 function refuse(ErrorClass, name, text) {
   return Object.assign(new ErrorClass(`${name} ${text}`), { code: 'BadArguments', path: name, retry: 'never' })
@@ -16,6 +18,11 @@ function text(name, value) {
   if (typeof value !== 'string') throw refuse(TypeError, name, `must be a string, not ${describe(value)}`)
   if (!value.isWellFormed()) throw refuse(RangeError, name, 'has half a surrogate pair, which is not Unicode text')
   return value
+}
+
+/** The path of a file or folder. A leading `~` is the home folder, as in a shell. */
+function file(name, value) {
+  return text(name, value).replace(/^~(?=\/|$)/, () => os.homedir())
 }
 
 function texts(name, value) {
@@ -57,7 +64,8 @@ function wide(min, max) {
 /** Text or bytes. The result is bytes. */
 function data(name, value) {
   if (typeof value === 'string') return Buffer.from(text(name, value))
-  if (value instanceof Uint8Array) return value
+  // `instanceof` would refuse the bytes of another realm, such as that of a test under jest.
+  if (types.isUint8Array(value)) return value
   throw refuse(TypeError, name, `must be a string or a Uint8Array, not ${describe(value)}`)
 }
 
@@ -117,6 +125,7 @@ module.exports = {
   callback,
   count,
   data,
+  file,
   flag,
   id: wide(0n, 2n ** 64n - 1n),
   integer,

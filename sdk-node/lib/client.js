@@ -9,7 +9,7 @@ const { Flags } = require('./flags')
 const { toResult } = require('./json')
 const { asyncDispose } = require('./lease')
 const { LockLease } = require('./leases')
-const { acquire, observe, Recipe, request, waiting } = require('./recipe')
+const { acquire, holderDefaults, observe, Recipe, request, waiting } = require('./recipe')
 const { Barrier, Election, Group, Semaphore } = require('./recipes')
 const { createOptions, list } = require('./steps')
 const { Stream } = require('./stream')
@@ -258,13 +258,19 @@ class Client {
   /** Acquires the lock of a key, or of several keys together. */
   async lock(keys, options) {
     const { signal, ...more } = check.options(options, { ...locking, timeoutMs: check.count })
-    return acquire(this.#native, 'lock', { ...lockKeys(keys), ...more }, signal, LockLease)
+    return acquire(this.#native, 'lock', { ...lockKeys(keys), ...holderDefaults, ...more }, signal, LockLease)
   }
 
   /** Acquires a lock if it is free; returns null otherwise. */
   async tryLock(keys, options) {
     const { signal, ...more } = check.options(options, locking)
-    return acquire(this.#native, 'lock', { ...lockKeys(keys), ...more, try: true }, signal, LockLease)
+    return acquire(
+      this.#native,
+      'lock',
+      { ...lockKeys(keys), ...holderDefaults, ...more, try: true },
+      signal,
+      LockLease,
+    )
   }
 
   /** Runs `body` while a lock is held. If the lock is lost, this rejects with LeaseLostError. */

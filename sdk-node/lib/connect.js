@@ -5,11 +5,11 @@ const check = require('./check')
 const { Client } = require('./client')
 
 const tlsOptions = {
-  caFile: check.text,
+  caFile: check.file,
   ca: check.data,
-  certFile: check.text,
+  certFile: check.file,
   cert: check.data,
-  keyFile: check.text,
+  keyFile: check.file,
   key: check.data,
   serverName: check.text,
 }
@@ -47,7 +47,8 @@ function read(target, options) {
   if (typeof target === 'object' && target !== null && options === undefined) [target, options] = [undefined, target]
   if (target !== undefined) check.text('target', target)
   const { token, digest, signal, ...all } = check.options(options, connectOptions)
-  if (token) all.credentials = [...(all.credentials ?? []), { scheme: 'token', secret: Buffer.from(token) }]
+  // A secret that was read from a file often ends with a newline.
+  if (token) all.credentials = [...(all.credentials ?? []), { scheme: 'token', secret: Buffer.from(token.trim()) }]
   if (digest) all.credentials = [...(all.credentials ?? []), { scheme: 'digest', secret: digest }]
   return { target, options: all, signal }
 }

@@ -2,6 +2,8 @@
 // invalid or of another type, the default in the call counts. Absent: evaluation itself, which the native part does.
 const { finish, queue, unwrap } = require('./calls')
 const check = require('./check')
+const { contextJson } = require('./flag-context')
+const { parse, stringify } = require('./json')
 const { waiting } = require('./recipe')
 const { Stream } = require('./stream')
 
@@ -10,14 +12,16 @@ function context(name, value) {
   if (value === null || typeof value !== 'object' || Array.isArray(value)) {
     throw check.refuse(TypeError, name, "must be an object, such as { targetingKey: 'ann' }")
   }
-  return JSON.stringify(value)
+  return contextJson(value)
 }
 
 /** Reads a flag document: an object, or JSON as text or bytes. */
-const document = (name, value) =>
-  value?.constructor === Object ? Buffer.from(JSON.stringify(value)) : check.data(name, value)
+function document(name, value) {
+  const isObject = Object.prototype.toString.call(value) === '[object Object]'
+  return isObject ? Buffer.from(stringify(value)) : check.data(name, value)
+}
 
-const opening = { cache: check.text, context, defaults: document }
+const opening = { cache: check.file, context, defaults: document }
 const evaluating = { context }
 
 /** The type of flag that fits a default. */
@@ -25,6 +29,12 @@ function kindOf(value) {
   if (typeof value === 'boolean' || typeof value === 'string') return typeof value
   if (typeof value === 'number') return 'float'
   return value !== null && typeof value === 'object' ? 'object' : 'any'
+}
+
+/** Reads a value. Large integers are bigint, unless a number was asked for. */
+function read(kind, value, fallback) {
+  if (typeof value !== 'string') return fallback
+  return kind === 'float' ? JSON.parse(value) : parse(value)
 }
 
 /** What flags and their snapshots have in common. */
@@ -42,7 +52,7 @@ class FlagValues {
 
   #value(name, kind, fallback, options) {
     const { value } = this.#evaluate(name, kind, options)
-    return typeof value === 'string' ? JSON.parse(value) : fallback
+    return read(kind, value, fallback)
   }
 
   /** A switch. */
@@ -67,8 +77,9 @@ class FlagValues {
 
   /** The value with its reason, source and age. The type of `fallback` is the one that the flag must have. */
   details(name, fallback, options) {
-    const found = this.#evaluate(name, kindOf(fallback), options)
-    const value = typeof found.value === 'string' ? JSON.parse(found.value) : fallback
+    const kind = kindOf(fallback)
+    const found = this.#evaluate(name, kind, options)
+    const value = read(kind, found.value, fallback)
     const { variant = null, reason, source, ageMs = null, errorCode = null, errorMessage, metadata } = found
     return { value, variant, reason, source, ageMs, errorCode, errorMessage, metadata: JSON.parse(metadata) }
   }

@@ -1,4 +1,5 @@
 // What all recipes have in common: requests by name for one key of one instance. Absent: the recipes (`recipes.js`).
+const os = require('node:os')
 const { finish, queue, unwrap } = require('./calls')
 const check = require('./check')
 const { parse, toArguments, toResult } = require('./json')
@@ -6,6 +7,9 @@ const { Lease } = require('./lease')
 const { Stream } = require('./stream')
 
 const waiting = { signal: check.signal }
+
+/** By default a holder is described by its host and process, as on the command line. */
+const holderDefaults = { meta: { host: os.hostname(), pid: process.pid } }
 
 /** Makes a request by its name. The result is parsed JSON as the cluster sent it. */
 async function request(native, name, args, signal) {
@@ -57,4 +61,4 @@ class Recipe {
   }
 }
 
-module.exports = { acquire, observe, Recipe, request, waiting }
+module.exports = { acquire, holderDefaults, observe, Recipe, request, waiting }

@@ -4,7 +4,7 @@ const { leaseName } = require('./bodies')
 const check = require('./check')
 const { toResult } = require('./json')
 const { Leadership, Membership, PermitLease } = require('./leases')
-const { Recipe } = require('./recipe')
+const { holderDefaults, Recipe } = require('./recipe')
 
 const timeout = { timeoutMs: check.count }
 const ofInstance = { instance: check.text }
@@ -26,7 +26,7 @@ class Semaphore {
 
   #acquire(args, options, table) {
     const all = { permits: check.positive, meta: check.json, ...table }
-    return this.#recipe.acquire('semaphore', args, options, all, PermitLease)
+    return this.#recipe.acquire('semaphore', { ...holderDefaults, ...args }, options, all, PermitLease)
   }
 
   /** Waits for permits. */

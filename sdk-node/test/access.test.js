@@ -28,3 +28,10 @@ test('a token has exactly its grants', async (t) => {
   await assert.rejects(quorate.connect(open.server().target, { token: secret }), { code: 'AuthFailed' })
   await assert.rejects(quorate.connect('db1.example', { token: secret }), { message: /without encryption/ })
 })
+
+test('a token may end with a newline, as in a file', async (t) => {
+  const { secret } = await (await open(t)).admin.createToken('file', ['read:/'])
+
+  const client = await open(t, { token: `${secret}\n` })
+  assert((await client.identities()).includes('token:file'))
+})

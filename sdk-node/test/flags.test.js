@@ -30,6 +30,13 @@ function device(t, target) {
   return client
 }
 
+function temporaryFolder(t) {
+  const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorate-flags-'))
+  // The flags may still write to their cache.
+  t.after(() => fs.rmSync(folder, { recursive: true, maxRetries: 10 }))
+  return folder
+}
+
 test('values, changes and snapshots', async (t) => {
   const publisher = await open(t)
   await publisher.ensurePath('/flags')
@@ -69,8 +76,7 @@ test('values, changes and snapshots', async (t) => {
 })
 
 test('an app starts without a server', async (t) => {
-  const cache = fs.mkdtempSync(path.join(os.tmpdir(), 'quorate-flags-'))
-  t.after(() => fs.rmSync(cache, { recursive: true }))
+  const cache = temporaryFolder(t)
   const server = await startServer()
   const publisher = await quorate.connect(server.target)
   await publisher.ensurePath('/flags')
@@ -96,7 +102,7 @@ test('an app starts without a server', async (t) => {
 
 test('changes end when the client is closed', async (t) => {
   const client = device(t, open.server().target)
-  const { changes } = await client.flags('app')
+  const { changes } = await client.flags('unpublished')
   await client.close()
   assert.equal((await changes.next()).done, true)
 })
@@ -155,4 +161,55 @@ test('flags and their provider outlive the session', async (t) => {
 
   await publisher.set('/flags/outage', document(true))
   await until(() => app.getBooleanValue('checkout', false))
+})
+
+test('OpenFeature gets ready if the late values equal the defaults', async (t) => {
+  const client = await open(t)
+  t.after(() => OpenFeature.clearProviders())
+  const flags = await client.flags('equal', { defaults: document(false) })
+  await assert.rejects(OpenFeature.setProviderAndWait(new QuorateProvider(flags, { timeoutMs: 0 })))
+
+  await client.ensurePath('/flags')
+  await client.create('/flags/equal', document(false))
+  await until(() => OpenFeature.getClient().providerStatus === 'READY')
+})
+
+for (const source of ['cache', 'live']) {
+  test(`OpenFeature is stale after a start without the cluster, with the source ${source}`, async (t) => {
+    const cache = temporaryFolder(t)
+    const name = `stale-${source}`
+    const publisher = await open(t)
+    await publisher.ensurePath('/flags')
+    await publisher.create(`/flags/${name}`, document(false))
+
+    const client = device(t, open.server().target)
+    let flags = await client.flags(name, { cache })
+    await until(() => fs.readdirSync(cache).some((file) => file.endsWith('.flags')))
+    client.pause()
+    await until(() => flags.status.ageMs > 0)
+    if (source === 'cache') flags = await client.flags(name, { cache })
+    assert.equal(flags.status.source, source)
+
+    t.after(() => OpenFeature.clearProviders())
+    await OpenFeature.setProviderAndWait(new QuorateProvider(flags))
+    await until(() => OpenFeature.getClient().providerStatus === 'STALE')
+    client.resume()
+    await until(() => OpenFeature.getClient().providerStatus === 'READY')
+  })
+}
+
+test('files may be in the home folder', async (t) => {
+  const home = temporaryFolder(t)
+  t.mock.method(os, 'homedir', () => home)
+  const client = await open(t)
+  await client.ensurePath('/flags')
+  await client.create('/flags/home', document(false))
+
+  const names = (file) => (error) => error.message.includes(path.join(home, file))
+  await assert.rejects(client.admin.install('~/none.wasm'), names('none.wasm'))
+  await assert.rejects(quorate.connect(`unix:${home}/none`, { tls: { caFile: '~/ca.crt' } }), names('ca.crt'))
+
+  const flags = await client.flags('home', { cache: '~/app' })
+  assert(await flags.waitUntilLive())
+  await until(() => fs.readdirSync(home, { recursive: true }).some((file) => /^app.*\.flags$/.test(file)))
 })

@@ -52,7 +52,7 @@ void [saved, to, count, leader?.data, status.members[0]?.appliedZxid]
 
 const flags = await client.flags('app', { cache: 'cache', context: { targetingKey: 'ann', plan: 'pro' } })
 const checkout: boolean = flags.bool('checkout', false)
-const size: { width: number } = flags.snapshot().json('size', { width: 1 }, { context: { plan: 'free' } })
+const size: { width: number } = flags.snapshot().json('size', { width: 1 }, { context: { since: new Date(), id: 1n } })
 for await (const names of flags.changes) {
   const changed: string[] = names
   void [changed, checkout, size, flags.status.version]

@@ -1,14 +1,24 @@
 /** Feature flags and settings that follow the cluster and work offline. */
 import type { Json, Stream, Waiting } from './leases'
 
+/** An attribute of a context. Rules see a date as RFC 3339 in UTC, and bytes as text. */
+export type FlagAttribute =
+  | Json
+  | Date
+  | Uint8Array
+  | readonly FlagAttribute[]
+  | ReadonlySet<FlagAttribute>
+  | ReadonlyMap<string, FlagAttribute>
+  | { [name: string]: FlagAttribute | undefined }
+
 /** What targeting rules know about the user or device, such as `{ targetingKey: 'ann', plan: 'pro' }`. */
-export type FlagContext = { targetingKey?: string } & { [name: string]: Json | undefined }
+export type FlagContext = { targetingKey?: string } & { [name: string]: FlagAttribute | undefined }
 
 /** Where a value comes from: the app itself, the cache on disk, or the cluster in this run of the app. */
 export type FlagSource = 'default' | 'cache' | 'live'
 
 export interface FlagsOptions {
-  /** The folder where the newest values are kept for the next start. */
+  /** The folder where the newest values are kept for the next start. It may begin with `~`. */
   cache?: string
   context?: FlagContext
   /** A flag document that the app brings along: an object, or JSON. */
@@ -55,7 +65,7 @@ export interface FlagValues {
   string(name: string, fallback: string, options?: EvaluationOptions): string
   /** Any number. */
   number(name: string, fallback: number, options?: EvaluationOptions): number
-  /** An object or an array. */
+  /** An object or an array. Integers beyond 2^53 in it are `bigint`. */
   json<T extends Json>(name: string, fallback: T, options?: EvaluationOptions): T
   /** The value with its reason, source and age. The type of `fallback` is the one that the flag must have. */
   details<T extends Json>(name: string, fallback: T, options?: EvaluationOptions): FlagEvaluation<T>
