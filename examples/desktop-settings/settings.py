@@ -21,7 +21,7 @@ DEFAULTS = {
 
 
 class Settings:
-    """Shows the flags, and shows them again after each change."""
+    """Shows the flags, and shows them again when they or their source change."""
 
     def __init__(self, window: tkinter.Tk, flags: sync.Flags) -> None:
         self.window = window
@@ -33,7 +33,7 @@ class Settings:
         # Tk has one thread: the other one only reports that something has changed.
         self.changed: queue.SimpleQueue[list[str]] = queue.SimpleQueue()
         threading.Thread(target=self.follow, args=(flags.changes,), daemon=True).start()
-        self.show()
+        self.shown_source = ""
         self.look()
 
     def follow(self, changes: sync.Observation[list[str]]) -> None:
@@ -44,15 +44,26 @@ class Settings:
         while not self.changed.empty():
             self.changed.get()
             self.show()
+
+        # The connection can come and go without a change of any value.
+        if self.source() != self.shown_source:
+            self.show()
         self.window.after(50, self.look)
 
+    def source(self) -> str:
+        """Says where the values come from. Live values begin to age when the connection is lost."""
+        status = self.flags.status
+        return "offline" if status.source == "live" and status.age else status.source
+
     def show(self) -> None:
+        source = self.source()
+        self.shown_source = source
+
         # One snapshot, so that all values in the window belong together.
         values = self.flags.snapshot()
         color = values.string("accent", "grey")
         self.title.configure(text=values.string("title", ""), bg=color)
         edition = "beta" if values.bool("beta", False) else "stable"
-        source = values.details("title", "").source
         self.status.configure(text=f"edition: {edition}, values: {source}")
         self.window.title(f"{values.string('title', '')} ({color}, {edition}, {source})")
 

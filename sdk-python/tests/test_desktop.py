@@ -97,6 +97,10 @@ def test_the_window_follows_its_flags(display, tmp_path):
             publish(document, "green")
             display.wait_for("Hello from the cluster (green, stable, live)")
             wait_until(lambda: any(b'"defaultVariant": "green"' in file.read_bytes() for file in cache.glob("*.flags")))
+            server.kill(1)
+            display.wait_for("Hello from the cluster (green, stable, offline)")
 
-    with window():
-        display.wait_for("Hello from the cluster (green, stable, cache)")
+        with window():
+            display.wait_for("Hello from the cluster (green, stable, cache)")
+            server.restart(1)
+            display.wait_for("Hello from the cluster (green, stable, live)")
