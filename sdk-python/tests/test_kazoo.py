@@ -1,5 +1,6 @@
 """``quorate.kazoo_compat``, also together with the real kazoo on the server's ZooKeeper port."""
 
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -273,9 +274,14 @@ def test_operations_behave_as_in_kazoo(compat, real, key):
 
 def test_addresses_and_failures_of_the_connection():
     assert quorate_endpoints("a:2181,b:2999,c/shop") == "a:2281,b:2999,c:2281/shop"
-    client = KazooClient("127.0.0.1:1")
-    with pytest.raises(KazooTimeoutError, match="refused"):
-        client.start(timeout=0.2)
+    assert quorate_endpoints("a:2181, b:2181 /shop/") == "a:2281,b:2281/shop"
+
+    # A port that is bound and doesn't listen refuses connections.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        client = KazooClient(f"127.0.0.1:{closed.getsockname()[1]}")
+        with pytest.raises(KazooTimeoutError, match="refused"):
+            client.start(timeout=0.2)
     assert not client.connected
 
 

@@ -1,4 +1,4 @@
-"""kazoo's API on Quorate. Programs for kazoo change only their imports.
+"""kazoo's API on Quorate. Most programs for kazoo 2.11 change only their imports.
 
 ``from kazoo.client import KazooClient`` becomes ``from quorate.kazoo_compat.client import KazooClient``, and so on for
 ``exceptions``, ``security``, ``protocol.states`` and ``recipe``.
@@ -7,7 +7,15 @@ The recipes use the znodes that kazoo's own recipes use. So programs with kazoo,
 port, and programs with this package exclude each other, and can be moved one by one. New programs should use
 ``quorate.sync``, whose recipes run in the cluster.
 
-Absent: the ``*_async`` methods, handlers for gevent and eventlet, SASL.
+Absent: the ``*_async`` methods; ``command``, ``server_version`` and ``reconfig`` (use
+``quorate.sync.admin``); handlers for gevent and eventlet; ``kazoo.testing``; and the modules of
+kazoo's own implementation, such as ``protocol.paths``.
+
+Refused: SASL, ``client_id``, ``keyfile_password`` and ``verify_certs=False``. Without effect:
+``handler``, ``read_only``, ``randomize_hosts``, ``connection_retry`` and ``check_hostname``.
+
+Different: ``add_auth`` replaces the session, so it must come before the first ephemeral znode. The
+value None is stored as empty data. ``set_hosts`` takes effect at the next ``start``.
 """
 
 from __future__ import annotations

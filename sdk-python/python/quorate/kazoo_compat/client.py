@@ -2,36 +2,48 @@
 
 from __future__ import annotations
 
+import logging
+import os
+import threading
+import warnings
+from collections import deque
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
-
-import quorate
+from types import NoneType
+from typing import Any, Literal, TypeVar, overload
 
 from .. import sync
 from .._options import Tls
+from ..errors import AuthFailedError as CredentialsError
 from ..errors import BadArgumentsError as ArgumentError
 from ..errors import QuorateError
+from ..sync import Client as Connection
+from ..sync._run import result
 from ..transactions import Step, step
-from ..values import Change
-from ._callbacks import Callbacks
+from ..values import Change, Stat
+from ._addresses import absolute, chroot_of, joined, quorate_endpoints
+from ._session import Session, keeper_state
+from ._watches import Watcher
 from .exceptions import (
     ConfigurationError,
     ConnectionClosedError,
+    ConnectionLoss,
     KazooTimeoutError,
+    NoAuthError,
     NodeExistsError,
     NoNodeError,
     RolledBackError,
     RuntimeInconsistency,
     ZookeeperError,
     from_quorate,
-    translated,
 )
 from .handlers.threading import SequentialThreadingHandler
 from .protocol.states import EventType, KazooState, KeeperState, WatchedEvent, ZnodeStat
 from .recipe.barrier import Barrier, DoubleBarrier
 from .recipe.counter import Counter
 from .recipe.election import Election
+from .recipe.lease import MultiNonBlockingLease, NonBlockingLease
 from .recipe.lock import Lock, ReadLock, Semaphore, WriteLock
 from .recipe.partitioner import SetPartitioner
 from .recipe.party import Party, ShallowParty
@@ -40,33 +52,78 @@ from .recipe.watchers import ChildrenWatch, DataWatch
 from .retry import KazooRetry
 from .security import ACL, from_lines, to_lines
 
-if TYPE_CHECKING:
-    from ..values import SessionState
+__all__ = [
+    "EventType",
+    "KazooClient",
+    "KazooRetry",
+    "KazooState",
+    "KeeperState",
+    "TransactionRequest",
+    "WatchedEvent",
+    "quorate_endpoints",
+]
 
 T = TypeVar("T")
-Watcher = Callable[[WatchedEvent], object]
 Listener = Callable[[str], object]
 
-STATES = {"Connected": KazooState.CONNECTED, "Suspended": KazooState.SUSPENDED}
-EVENTS = {
-    "Created": EventType.CREATED,
-    "Deleted": EventType.DELETED,
-    "DataChanged": EventType.CHANGED,
-    "ChildrenChanged": EventType.CHILD,
+log = logging.getLogger(__name__)
+
+STATES = {KeeperState.CONNECTED: KazooState.CONNECTED, KeeperState.CONNECTING: KazooState.SUSPENDED}
+
+START_TIMEOUT = 15
+"""How many seconds connecting may take by default."""
+
+# The limits of a session's timeout, in seconds. ZooKeeper adjusts other values too.
+TIMEOUT_MIN = 1.0
+TIMEOUT_MAX = 300.0
+
+OLD_RETRY_ARGUMENTS = {
+    "max_retries": "max_tries",
+    "retry_delay": "delay",
+    "retry_backoff": "backoff",
+    "retry_max_delay": "max_delay",
 }
+"""Deprecated arguments of the client, and those of ``KazooRetry`` that they stand for."""
 
 
-def quorate_endpoints(hosts: str) -> str:
-    """Returns the endpoints for an address of kazoo: port 2181, ZooKeeper's, becomes 2281, Quorate's own."""
-    addresses, slash, namespace = hosts.partition("/")
-    own = [address.removesuffix(":2181") for address in addresses.split(",")]
-    return ",".join(address if ":" in address else f"{address}:2281" for address in own) + slash + namespace
+ALSO_ACCEPTED: dict[type, tuple[type, ...]] = {
+    bool: (int, NoneType),
+    bytes: (bytearray, memoryview, NoneType),
+    int: (NoneType,),
+}
+"""What an argument may be besides the type that kazoo asks for."""
 
 
-def absolute(path: str) -> str:
-    if not isinstance(path, str):
-        raise TypeError(f"path must be a str, not {type(path).__name__}")
-    return path if path.startswith("/") else f"/{path}"
+def _check(kind: type, **arguments: object) -> None:
+    """Raises TypeError for an argument of another type, before anything is sent."""
+    for name, value in arguments.items():
+        if not isinstance(value, (kind, *ALSO_ACCEPTED.get(kind, ()))):
+            raise TypeError(f"{name} must be of type {kind.__name__}, not {type(value).__name__}")
+
+
+def _command_retry(retry: KazooRetry | dict[str, Any] | None, old: dict[str, Any]) -> KazooRetry:
+    """Returns the client's ``retry``. By default it goes on until the connection is back."""
+    settings: dict[str, Any] = {"max_tries": None}
+    for name, value in old.items():
+        if name not in OLD_RETRY_ARGUMENTS:
+            raise TypeError(f"KazooClient got an unexpected keyword argument {name!r}")
+        warnings.warn(f"{name} is deprecated: pass command_retry", DeprecationWarning, stacklevel=3)
+        settings[OLD_RETRY_ARGUMENTS[name]] = value
+
+    if isinstance(retry, KazooRetry):
+        return retry
+    return KazooRetry(**(settings if retry is None else retry))
+
+
+def _environment_credentials() -> list[tuple[str, str]]:
+    """Returns the credentials that a connection uses if it is given none."""
+    credentials = []
+    if token := os.environ.get("QUORATE_TOKEN"):
+        credentials.append(("token", token))
+    if auth := os.environ.get("QUORATE_AUTH"):
+        scheme, _, secret = auth.partition(":")
+        credentials.append((scheme, secret))
+    return credentials
 
 
 class KazooClient:
@@ -84,32 +141,53 @@ class KazooClient:
         randomize_hosts: bool = True,
         connection_retry: KazooRetry | dict[str, Any] | None = None,
         command_retry: KazooRetry | dict[str, Any] | None = None,
-        logger: object = None,
+        logger: logging.Logger | None = None,
         keyfile: str | None = None,
         keyfile_password: str | None = None,
         certfile: str | None = None,
         ca: str | None = None,
         use_ssl: bool = False,
         verify_certs: bool = True,
+        check_hostname: bool = False,
+        *,
+        sasl_options: dict[str, str] | None = None,
+        **kwargs: Any,
     ) -> None:
+        """With TLS the name in a node's certificate is checked, whatever ``check_hostname`` is."""
         if client_id is not None or keyfile_password is not None or not verify_certs:
             raise ConfigurationError("client_id, keyfile_password and verify_certs=False aren't supported")
-        if hosts is not None and not isinstance(hosts, str):
-            hosts = ",".join(hosts)
-        self.hosts = None if hosts is None else quorate_endpoints(hosts)
-        self.chroot = "/" + hosts.partition("/")[2] if hosts and "/" in hosts else ""
+        if sasl_options:
+            raise ConfigurationError("SASL isn't supported: pass a digest or a token in auth_data")
+        if isinstance(handler, type):
+            raise ConfigurationError(f"handler must be an object: write {handler.__name__}()")
+
+        self.hosts = None if hosts is None else quorate_endpoints(joined(hosts))
+        self.chroot = chroot_of(self.hosts or "")
+        self.randomize_hosts = randomize_hosts
+        self.read_only = read_only
         self.default_acl = default_acl
         self.auth_data = set(auth_data or ())
         self.handler = SequentialThreadingHandler()
+        self.logger = logger or log
+        self.retry = _command_retry(command_retry, kwargs)
+        self._timeout = min(max(timeout, TIMEOUT_MIN), TIMEOUT_MAX)
+
+        self.use_ssl = use_ssl
+        self.ca = ca
+        self.certfile = certfile
+        self.keyfile = keyfile
+        self.keyfile_password = keyfile_password
+        self.verify_certs = verify_certs
+        self.check_hostname = check_hostname
+
         self.state = KazooState.LOST
         self.state_listeners: list[Listener] = []
-        self._timeout = timeout
-        self._tls = Tls(ca=ca, cert=certfile, key=keyfile) if use_ssl else None
-        retry = command_retry if command_retry is not None else {"max_tries": 1}
-        self.retry = retry if isinstance(retry, KazooRetry) else KazooRetry(**retry)
-        self._client: sync.Client | None = None
-        self._events: quorate.Client | None = None
-        self._callbacks: Callbacks | None = None
+        self._listeners_lock = threading.Lock()
+        self._unreported: deque[str] = deque()
+        self._session: Session | None = None
+        # It is held while the state changes and the listeners run. They may stop the client.
+        self._state_lock = threading.RLock()
+        self._auth_lock = threading.Lock()
 
         self.Barrier = partial(Barrier, self)
         self.ChildrenWatch = partial(ChildrenWatch, self)
@@ -119,6 +197,8 @@ class KazooClient:
         self.Election = partial(Election, self)
         self.Lock = partial(Lock, self)
         self.LockingQueue = partial(LockingQueue, self)
+        self.MultiNonBlockingLease = partial(MultiNonBlockingLease, self)
+        self.NonBlockingLease = partial(NonBlockingLease, self)
         self.Party = partial(Party, self)
         self.Queue = partial(Queue, self)
         self.ReadLock = partial(ReadLock, self)
@@ -129,36 +209,54 @@ class KazooClient:
 
     # The connection
 
-    def start(self, timeout: float = 15) -> None:
+    def _connect(self, auth_data: Iterable[tuple[str, str]], timeout: float) -> Connection:
+        return sync.connect(
+            self.hosts,
+            credentials=[(scheme, secret.encode()) for scheme, secret in auth_data],
+            timeout=self._timeout,
+            connect_timeout=timeout,
+            reopen=True,
+            tls=Tls(ca=self.ca, cert=self.certfile, key=self.keyfile) if self.use_ssl else None,
+        )
+
+    def start(self, timeout: float = START_TIMEOUT) -> None:
         """Connects. Raises KazooTimeoutError if that takes too long."""
-        if self._client is not None:
+        if self._session is not None:
             return
-        credentials = [(scheme, secret.encode()) for scheme, secret in self.auth_data]
-        options: dict[str, Any] = {
-            "timeout": self._timeout,
-            "connect_timeout": timeout,
-            "reopen": True,
-            "tls": self._tls,
-        }
-        try:
-            self._client = sync.connect(self.hosts, credentials=credentials, **options)
-        except ArgumentError as error:
-            raise ConfigurationError(str(error)) from error
-        except QuorateError as error:
-            raise KazooTimeoutError(f"Connection time-out: {error}") from error
-        self._events = quorate.Client(self._client._native)
-        self._callbacks = Callbacks()
-        self._change_state("Connected")
-        self._callbacks.start(self._follow_states(self._callbacks, self._events))
+
+        with self._state_lock:
+            if self._session is not None:
+                return
+            try:
+                connection = self._connect(self.auth_data, timeout)
+            except ArgumentError as error:
+                raise ConfigurationError(str(error)) from error
+            except QuorateError as error:
+                raise KazooTimeoutError(f"Connection time-out: {error}") from error
+
+            self._session = Session(connection, self._on_state)
+            self._change_state(KazooState.CONNECTED)
 
     def stop(self) -> None:
-        """Closes the session. The client can be started again."""
-        client, callbacks = self._client, self._callbacks
-        self._client = self._callbacks = self._events = None
-        if client is not None and callbacks is not None:
-            client.close()
-            callbacks.call(lambda: self._change_state("Closed"))
-            callbacks.stop()
+        """Closes the session, and waits for the watch functions. The client can start again."""
+        session = self._session
+        if session is None:
+            return
+
+        # This comes first, because it interrupts a listener that waits for the cluster.
+        session.close()
+        with self._state_lock:
+            if self._session is not session:
+                return
+            self._session = None
+            is_in_listener = bool(self._unreported)
+            self._change_state(KazooState.LOST)
+
+        session.watches.lose_all(KeeperState.CLOSED)
+        session.callbacks.stop()
+        # A listener doesn't wait: that would delay the others, and a function may be in ``stop``.
+        if not is_in_listener:
+            session.callbacks.join()
 
     def close(self) -> None:
         """Frees what a stopped client has; there is nothing to free."""
@@ -167,96 +265,167 @@ class KazooClient:
         self.stop()
         self.start()
 
+    def set_hosts(self, hosts: str | Iterable[str], randomize_hosts: bool | None = None) -> None:
+        """Names the nodes for the next ``start``. A running client learns them from the cluster."""
+        endpoints = quorate_endpoints(joined(hosts))
+        if chroot_of(endpoints) != self.chroot:
+            raise ConfigurationError(f"the chroot must stay {self.chroot!r}: make a new client")
+        self.hosts = endpoints
+        if randomize_hosts is not None:
+            self.randomize_hosts = randomize_hosts
+
+    def add_auth(self, scheme: str, credential: str) -> bool:
+        """Adds an identity, such as ``("digest", "ann:secret")``. Raises AuthFailedError.
+
+        A session of Quorate has its credentials from the beginning, so this replaces the session.
+        Watches go on, and listeners aren't called. If the session owns ephemeral znodes, it stays
+        as it is, and ConfigurationError is raised.
+        """
+        _check(str, scheme=scheme, credential=credential)
+
+        with self._auth_lock:
+            session = self._session
+            if session is None:
+                self.auth_data.add((scheme, credential))
+                raise ConnectionClosedError("the client isn't started")
+            if (scheme, credential) in self.auth_data:
+                return True
+
+            auth_data = {*(self.auth_data or _environment_credentials()), (scheme, credential)}
+            try:
+                connection = self._connect(auth_data, START_TIMEOUT)
+            except (ArgumentError, CredentialsError) as error:
+                raise from_quorate(error) from error
+            except QuorateError as error:
+                raise ConnectionLoss(str(error)) from error
+
+            session.replace_connection(connection)
+            self.auth_data = auth_data
+        return True
+
     @property
     def connected(self) -> bool:
-        return self._client is not None and self._client.state == "Connected"
+        return self.client_state == KeeperState.CONNECTED
 
     @property
     def client_id(self) -> tuple[int, bytes] | None:
-        return None if self._client is None else (self._client.session_id, b"")
+        session = self._session
+        return None if session is None else (session.connection.session_id, b"")
 
     @property
     def client_state(self) -> str:
-        return KeeperState.CONNECTED if self.connected else KeeperState.CLOSED
+        session = self._session
+        return KeeperState.CLOSED if session is None else keeper_state(session.connection.state)
 
     @property
     def last_zxid(self) -> int:
-        return 0 if self._client is None else self._client.last_zxid
+        session = self._session
+        return 0 if session is None else session.connection.last_zxid
+
+    def _started(self) -> Session:
+        session = self._session
+        if session is None:
+            raise ConnectionClosedError("the client isn't started")
+        return session
+
+    def _call(self) -> AbstractContextManager[Connection]:
+        return self._started().call()
+
+    # Listeners
 
     def add_listener(self, listener: Listener) -> None:
-        """Calls the listener with each new KazooState, until it returns True."""
+        """Calls the listener with each new KazooState, until it returns True.
+
+        It doesn't wait for watch functions, and its exceptions are logged. It is added only once.
+        """
         if not callable(listener):
             raise ConfigurationError("the listener must be callable")
-        self.state_listeners.append(listener)
+        with self._listeners_lock:
+            if listener not in self.state_listeners:
+                self.state_listeners.append(listener)
 
     def remove_listener(self, listener: Listener) -> None:
-        if listener in self.state_listeners:
-            self.state_listeners.remove(listener)
+        with self._listeners_lock:
+            if listener in self.state_listeners:
+                self.state_listeners.remove(listener)
 
-    async def _follow_states(self, callbacks: Callbacks, events: quorate.Client) -> None:
-        async for state in events.states():
-            callbacks.call(partial(self._change_state, state))
+    def _on_state(self, session: Session, state: str) -> None:
+        with self._state_lock:
+            new = STATES.get(state, KazooState.LOST)
+            if session is not self._session or new == self.state:
+                return
+            self._change_state(new)
+            if new != KazooState.CONNECTED:
+                session.watches.lose_all(state)
 
-    def _change_state(self, state: SessionState) -> None:
-        new = STATES.get(state, KazooState.LOST)
-        if state == "Connecting" or new == self.state:
+    def _change_state(self, state: str) -> None:
+        if state == self.state:
             return
-        self.state = new
-        for listener in list(self.state_listeners):
-            if listener(new) is True:
-                self.remove_listener(listener)
+        self.state = state
 
-    @property
-    def _connection(self) -> sync.Client:
-        if self._client is None:
-            raise ConnectionClosedError("the client isn't started")
-        return self._client
+        # If a listener stops or starts the client, the others still get the states in their order.
+        self._unreported.append(state)
+        if len(self._unreported) > 1:
+            return
+        try:
+            while self._unreported:
+                self._call_listeners(self._unreported[0])
+                self._unreported.popleft()
+        finally:
+            self._unreported.clear()
+
+    def _call_listeners(self, state: str) -> None:
+        for listener in list(self.state_listeners):
+            try:
+                if listener(state) is True:
+                    self.remove_listener(listener)
+            except Exception:
+                self.logger.exception("a listener has failed at the state %s", state)
 
     # Watches
 
-    def _read(self, path: str, watch: Watcher | None, children: bool, read: Callable[[], T]) -> T:
-        """Reads something, and calls ``watch`` once when it changes."""
-        if watch is None:
-            with translated():
-                return read()
-        if not callable(watch):
+    def _read(
+        self,
+        path: str,
+        watch: Watcher | None,
+        children: bool,
+        read: Callable[[Connection], T],
+    ) -> T:
+        """Reads something, and calls ``watch`` once: when it changes, or the connection is lost."""
+        if watch and not callable(watch):
             raise TypeError("watch must be callable")
-        callbacks, events = self._callbacks, self._events
-        if callbacks is None or events is None:
-            raise ConnectionClosedError("the client isn't started")
-        changes = events.watch(path, once=not children, once_children=children)
-        with translated():
-            # It is in place before the read, so that no change is missed.
-            callbacks.wait_for(changes.__aenter__())
-            try:
-                value = read()
-            except BaseException:
-                changes.stop()
-                raise
+        session = self._started()
+        with session.call() as connection:
+            if not callable(watch):
+                return read(connection)
+            return session.watches.read(connection, path, watch, children, read)
 
-        async def report() -> None:
-            change = await anext(changes, None)
-            if change is not None:
-                callbacks.call(partial(watch, self._event(path, change, children)))
+    def _follow(self, path: str, on_change: Callable[[Change], object]) -> Callable[[], None]:
+        session = self._started()
+        with session.call() as connection:
+            return session.watches.follow(connection, path, on_change)
 
-        callbacks.start(report())
-        return value
-
-    def _event(self, path: str, change: Change, children: bool) -> WatchedEvent:
-        # Changes that were missed are reported as one.
-        kind = EVENTS.get(change.kind, EventType.CHILD if children else EventType.CHANGED)
-        return WatchedEvent(kind, KeeperState.CONNECTED, path)
+    def _call_later(self, callback: Callable[[], object]) -> None:
+        """Runs a callback on the thread of the watch functions, unless the client is stopped."""
+        if (session := self._session) is not None:
+            session.callbacks.call(callback)
 
     # Znodes
 
     def _acl(self, acl: Iterable[ACL] | None) -> list[str]:
-        return to_lines(acl if acl is not None else self.default_acl)
+        return to_lines(acl or self.default_acl)
+
+    def unchroot(self, path: str) -> str:
+        """Returns a path of the cluster as this client names it."""
+        if path == self.chroot or path.startswith(f"{self.chroot}/"):
+            return path.removeprefix(self.chroot) or "/"
+        return path
 
     @overload
     def create(
         self,
         path: str,
-        value: bytes = b"",
+        value: bytes | None = b"",
         acl: Iterable[ACL] | None = None,
         ephemeral: bool = False,
         sequence: bool = False,
@@ -268,7 +437,7 @@ class KazooClient:
     def create(
         self,
         path: str,
-        value: bytes = b"",
+        value: bytes | None = b"",
         acl: Iterable[ACL] | None = None,
         ephemeral: bool = False,
         sequence: bool = False,
@@ -280,53 +449,88 @@ class KazooClient:
     def create(
         self,
         path: str,
-        value: bytes = b"",
+        value: bytes | None = b"",
         acl: Iterable[ACL] | None = None,
         ephemeral: bool = False,
         sequence: bool = False,
         makepath: bool = False,
         include_data: bool = False,
     ) -> str | tuple[str, ZnodeStat]:
-        """Returns the path of the new znode, and with ``include_data`` its stat."""
-        path = absolute(path)
-        options: dict[str, Any] = {"ephemeral": ephemeral, "sequential": sequence, "acl": self._acl(acl)}
-        try:
-            with translated():
-                node = self._connection.create(path, value, **options)
-        except NoNodeError:
-            if not makepath:
-                raise
-            self.ensure_path(path.rpartition("/")[0], acl)
-            with translated():
-                node = self._connection.create(path, value, **options)
-        return (node.path, ZnodeStat.of(node.stat)) if include_data else node.path
+        """Returns the path of the new znode, and with ``include_data`` its stat.
 
-    def ensure_path(self, path: str, acl: Iterable[ACL] | None = None) -> bool:
-        """Creates a znode and those above it, where they are missing."""
-        path = absolute(path).rstrip("/")
-        entries = self._acl(acl)
-        if not entries:
-            with translated():
-                self._connection.ensure_path(path or "/")
-            return True
-        names = path.split("/")[1:]
-        for depth in range(len(names)):
+        The value None is stored as empty data.
+        """
+        _check(bool, ephemeral=ephemeral, sequence=sequence)
+        _check(bool, makepath=makepath, include_data=include_data)
+        path = absolute(path, sequence)
+        data = b"" if value is None else value
+        options: dict[str, Any] = {"ephemeral": ephemeral, "sequential": sequence, "acl": self._acl(acl)}
+
+        while True:
             try:
-                with translated():
-                    self._connection.create("/" + "/".join(names[: depth + 1]), acl=entries)
+                with self._call() as connection:
+                    node = connection.create(path, data, **options)
+                return (node.path, ZnodeStat.of(node.stat)) if include_data else node.path
+            except NoNodeError:
+                if not makepath:
+                    raise
+                makepath = False
+                self._create_missing(path.rpartition("/")[0] or "/", options["acl"])
+
+    def ensure_path(self, path: str, acl: Iterable[ACL] | None = None) -> str | bool:
+        """Creates a znode and those above it, where they are missing.
+
+        Returns the path, or True if the znode existed.
+        """
+        path = absolute(path)
+        if self._is_present(path):
+            return True
+        self._create_missing(path, self._acl(acl))
+        return path
+
+    def _is_present(self, path: str) -> bool:
+        try:
+            return self.exists(path) is not None
+        except NoAuthError:
+            # Only a znode that exists has an ACL.
+            return True
+
+    def _create_missing(self, path: str, acl: list[str]) -> None:
+        if not acl:
+            with self._call() as connection:
+                connection.ensure_path(path)
+            return
+
+        # The root is missing too if it is a new chroot.
+        missing = [path]
+        while missing[-1] != "/":
+            parent = missing[-1].rpartition("/")[0] or "/"
+            if self._is_present(parent):
+                break
+            missing.append(parent)
+
+        for one in reversed(missing):
+            try:
+                with self._call() as connection:
+                    connection.create(one, acl=acl)
             except NodeExistsError:
                 continue
-        return True
 
     def exists(self, path: str, watch: Watcher | None = None) -> ZnodeStat | None:
         path = absolute(path)
-        stat = self._read(path, watch, False, lambda: self._connection.exists(path))
+        stat = self._read(path, watch, False, lambda connection: connection.exists(path))
         return None if stat is None else ZnodeStat.of(stat)
 
-    def get(self, path: str, watch: Watcher | None = None) -> tuple[bytes, ZnodeStat]:
+    def get(self, path: str, watch: Watcher | None = None) -> tuple[bytes | Any, ZnodeStat]:
+        """Returns data and stat. The data are None if a client of ZooKeeper has stored null."""
         path = absolute(path)
-        node = self._read(path, watch, False, lambda: self._connection.get(path))
-        return node.data, ZnodeStat.of(node.stat)
+
+        # The SDK's own ``get`` returns null as empty data.
+        def read(connection: Connection) -> tuple[bytes | None, ZnodeStat]:
+            _, data, stat = result(connection._native.get(path, False))
+            return data, ZnodeStat.of(Stat(*stat))
+
+        return self._read(path, watch, False, read)
 
     @overload
     def get_children(
@@ -342,40 +546,44 @@ class KazooClient:
         self, path: str, watch: Watcher | None = None, include_data: bool = False
     ) -> list[str] | tuple[list[str], ZnodeStat]:
         """Returns the names of the children, and with ``include_data`` the stat of the znode."""
+        _check(bool, include_data=include_data)
         path = absolute(path)
-        names = self._read(path, watch, True, lambda: self._connection.children(path))
+        names = self._read(path, watch, True, lambda connection: connection.children(path))
         return (names, self.get(path)[1]) if include_data else names
 
-    def set(self, path: str, value: bytes, version: int = -1) -> ZnodeStat:
-        with translated():
-            return ZnodeStat.of(self._connection.set(absolute(path), value, version=version))
+    def set(self, path: str, value: bytes | None, version: int = -1) -> ZnodeStat:
+        """The value None is stored as empty data."""
+        data = b"" if value is None else value
+        with self._call() as connection:
+            return ZnodeStat.of(connection.set(absolute(path), data, version=version))
 
     def delete(self, path: str, version: int = -1, recursive: bool = False) -> bool:
         """Deletes a znode. With ``recursive`` there is no error if it doesn't exist."""
+        _check(bool, recursive=recursive)
         try:
-            with translated():
+            with self._call() as connection:
                 if recursive:
-                    self._connection.delete(absolute(path), recursive=True)
+                    connection.delete(absolute(path), recursive=True)
                 else:
-                    self._connection.delete(absolute(path), version=version)
+                    connection.delete(absolute(path), version=version)
         except NoNodeError:
             if not recursive:
                 raise
         return True
 
     def get_acls(self, path: str) -> tuple[list[ACL], ZnodeStat]:
-        with translated():
-            entries, stat = self._connection.get_acl(absolute(path))
+        with self._call() as connection:
+            entries, stat = connection.get_acl(absolute(path))
         return from_lines(entries), ZnodeStat.of(stat)
 
     def set_acls(self, path: str, acls: Iterable[ACL], version: int = -1) -> ZnodeStat:
-        with translated():
-            return ZnodeStat.of(self._connection.set_acl(absolute(path), to_lines(acls), version=version))
+        with self._call() as connection:
+            return ZnodeStat.of(connection.set_acl(absolute(path), to_lines(acls), version=version))
 
     def sync(self, path: str = "/") -> str:
-        with translated():
-            self._connection.sync()
-        return path
+        with self._call() as connection:
+            connection.sync()
+        return absolute(path)
 
     def transaction(self) -> TransactionRequest:
         return TransactionRequest(self)
@@ -397,16 +605,23 @@ class TransactionRequest:
         ephemeral: bool = False,
         sequence: bool = False,
     ) -> None:
+        _check(bytes, value=value)
+        _check(bool, ephemeral=ephemeral, sequence=sequence)
         entries = self.client._acl(acl)
-        self._add(step.create(absolute(path), value, ephemeral=ephemeral, sequential=sequence, acl=entries))
+        path = absolute(path, sequence)
+        self._add(step.create(path, value, ephemeral=ephemeral, sequential=sequence, acl=entries))
 
     def delete(self, path: str, version: int = -1) -> None:
+        _check(int, version=version)
         self._add(step.delete(absolute(path), version=None if version == -1 else version))
 
     def set_data(self, path: str, value: bytes, version: int = -1) -> None:
+        _check(bytes, value=value)
+        _check(int, version=version)
         self._add(step.set(absolute(path), value, version=None if version == -1 else version))
 
     def check(self, path: str, version: int) -> None:
+        _check(int, version=version)
         self._add(step.check(absolute(path), version=None if version == -1 else version))
 
     def _add(self, operation: Step) -> None:
@@ -422,15 +637,17 @@ class TransactionRequest:
         if self.committed:
             raise ValueError("the transaction is committed already")
         self.committed = True
-        try:
-            result = self.client._connection.txn(self.operations)
-        except QuorateError as error:
-            if error.step is None:
-                raise from_quorate(error) from error
-            before: list[ZookeeperError] = [RolledBackError() for _ in range(error.step)]
-            after = [RuntimeInconsistency() for _ in self.operations[error.step + 1 :]]
-            return [*before, from_quorate(error), *after]
-        return [one.path or (ZnodeStat.of(one.stat) if one.stat else True) for one in result.steps]
+
+        with self.client._call() as connection:
+            try:
+                steps = connection.txn(self.operations).steps
+            except QuorateError as error:
+                if error.step is None:
+                    raise
+                before: list[ZookeeperError] = [RolledBackError() for _ in range(error.step)]
+                after = [RuntimeInconsistency() for _ in self.operations[error.step + 1 :]]
+                return [*before, from_quorate(error), *after]
+        return [one.path or (ZnodeStat.of(one.stat) if one.stat else True) for one in steps]
 
     def __enter__(self) -> TransactionRequest:
         return self

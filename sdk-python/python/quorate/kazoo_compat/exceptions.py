@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
-from ..errors import ClientClosedError, QuorateError
+from ..errors import ClientClosedError, QuorateError, UnknownError
 
 
 class KazooException(Exception):
@@ -35,11 +35,32 @@ class LockTimeout(KazooException):
     """A lock or semaphore wasn't acquired in time."""
 
 
+class ConnectionDropped(KazooException):
+    """It is never raised here. Programs for kazoo may name it."""
+
+
+class WriterNotClosedException(KazooException):
+    """It is never raised here. Programs for kazoo may name it."""
+
+
+class SASLException(KazooException):
+    """It is never raised here. Programs for kazoo may name it."""
+
+
 class KazooTimeoutError(Exception):
     """The client couldn't connect in time."""
 
 
-EXCEPTIONS: dict[int, type[ZookeeperError]] = {}
+class _ByNumber(dict[int, type[ZookeeperError]]):
+    def __missing__(self, code: int) -> type[ZookeeperError]:
+        raise _UnknownNumberError(f"ZooKeeper has no error with the number {code}")
+
+
+class _UnknownNumberError(KeyError, RuntimeError):
+    """kazoo raises RuntimeError where a dict raises KeyError."""
+
+
+EXCEPTIONS: dict[int, type[ZookeeperError]] = _ByNumber()
 """The exceptions by ZooKeeper's numbers."""
 
 E = TypeVar("E", bound=type[ZookeeperError])
@@ -179,9 +200,29 @@ class NotReadOnlyCallError(ZookeeperError):
     """Writes aren't served now."""
 
 
+@_numbered(-120)
+class EphemeralOnLocalSessionError(ZookeeperError):
+    """A local session of ZooKeeper can't own ephemeral znodes."""
+
+
 @_numbered(-121)
 class NoWatcherError(ZookeeperError):
     """There is no such watch."""
+
+
+@_numbered(-122)
+class RequestTimeoutError(ZookeeperError):
+    """The request took too long."""
+
+
+@_numbered(-123)
+class ReconfigDisabledError(ZookeeperError):
+    """The members may not be changed."""
+
+
+@_numbered(-124)
+class SessionClosedRequireSaslError(ZookeeperError):
+    """The server accepts only sessions with SASL."""
 
 
 @_numbered(-125)
@@ -198,11 +239,35 @@ class ConnectionClosedError(SessionExpiredError):
     """The client was stopped."""
 
 
+# The names that early releases of kazoo had.
+ApiErrorException = APIError
+AuthFailedException = AuthFailedError
+BadArgumentsException = BadArgumentsError
+BadVersionException = BadVersionError
+ConnectionLossException = ConnectionLoss
+DataInconsistencyException = DataInconsistency
+InvalidACLException = InvalidACLError
+InvalidCallbackException = InvalidCallbackError
+MarshallingErrorException = MarshallingError
+NoAuthException = NoAuthError
+NoChildrenForEphemeralsException = NoChildrenForEphemeralsError
+NodeExistsException = NodeExistsError
+NoNodeException = NoNodeError
+NotEmptyException = NotEmptyError
+OperationTimeoutException = OperationTimeoutError
+RuntimeInconsistencyException = RuntimeInconsistency
+SessionExpiredException = SessionExpiredError
+SystemErrorException = SystemZookeeperError
+UnimplementedException = UnimplementedError
+
+
 def from_quorate(error: QuorateError) -> ZookeeperError:
-    kind = (
-        ConnectionClosedError if isinstance(error, ClientClosedError) else EXCEPTIONS.get(error.number, ZookeeperError)
-    )
-    return kind(str(error))
+    if isinstance(error, ClientClosedError):
+        return ConnectionClosedError(str(error))
+    if isinstance(error, UnknownError):
+        # The session has ended while a write was under way.
+        return SessionExpiredError(str(error))
+    return EXCEPTIONS.get(error.number, ZookeeperError)(str(error))
 
 
 @contextmanager

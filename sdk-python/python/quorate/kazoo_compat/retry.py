@@ -2,14 +2,25 @@
 
 from __future__ import annotations
 
+import copy
+import itertools
 import random
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
-from .exceptions import ConnectionLoss, KazooException, OperationTimeoutError, SessionExpiredError
+from .exceptions import (
+    ConnectionClosedError,
+    ConnectionLoss,
+    KazooException,
+    OperationTimeoutError,
+    SessionExpiredError,
+)
 
 T = TypeVar("T")
+
+INTERRUPT_PERIOD = 0.1
+"""After so many seconds of a pause, ``interrupt`` is asked again."""
 
 
 class ForceRetryError(Exception):
@@ -20,8 +31,15 @@ class RetryFailedError(KazooException):
     """The function has failed too often."""
 
 
+class InterruptedError(RetryFailedError):
+    """The function ``interrupt`` has ended the attempts."""
+
+
 class KazooRetry:
-    """Calls a function again after an error that may pass."""
+    """Calls a function again after an error that may pass. Threads may share one object."""
+
+    RETRY_EXCEPTIONS = (ConnectionLoss, OperationTimeoutError, ForceRetryError)
+    EXPIRED_EXCEPTIONS = (SessionExpiredError,)
 
     def __init__(
         self,
@@ -36,30 +54,63 @@ class KazooRetry:
         interrupt: Callable[[], bool] | None = None,
     ) -> None:
         self.max_tries = max_tries
-        """None or -1: without limit."""
+        """The number of attempts, with the first one. None, 0 or -1: without limit."""
         self.delay = delay
         self.backoff = backoff
         self.max_jitter = min(max(max_jitter, 0.0), 1.0)
-        self.max_delay = max_delay
+        self.max_delay = float(max_delay)
         self.deadline = deadline
-        self._sleep = sleep_func
-        self._interrupt = interrupt
-        expired = (SessionExpiredError,) if ignore_expire else ()
-        self._passing = (ConnectionLoss, OperationTimeoutError, ForceRetryError, *expired)
+        self.sleep_func = sleep_func
+        self.interrupt = interrupt
+        self.retry_exceptions: tuple[type[Exception], ...] = self.RETRY_EXCEPTIONS
+        if ignore_expire:
+            self.retry_exceptions += self.EXPIRED_EXCEPTIONS
 
-    def __call__(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
-        delay, tries, began = self.delay, 0, time.monotonic()
+    def reset(self) -> None:
+        """Does nothing, because each call counts its own attempts."""
+
+    def copy(self) -> Self:
+        """Returns another object with the same settings."""
+        return copy.copy(self)
+
+    def __call__(self, func: Callable[..., T] | None = None, *args: Any, **kwargs: Any) -> T:
+        """Returns the result of ``func``, which may also be passed as ``function``.
+
+        Raises RetryFailedError after ``max_tries`` attempts, or if the next one would be after the
+        deadline. ConnectionClosedError ends the attempts at once: a stopped client stays stopped.
+        """
+        function: Callable[..., T] = kwargs.pop("function") if func is None else func
+        delay = self.delay
+        began = time.monotonic()
+        attempts = itertools.count(1)
+
         while True:
             try:
                 return function(*args, **kwargs)
-            except self._passing as error:
-                tries += 1
-                if self.max_tries is not None and self.max_tries != -1 and tries > self.max_tries:
-                    raise RetryFailedError(f"it has failed {tries} times, last with: {error}") from error
-                pause = min(delay, self.max_delay) * (1 + random.uniform(-self.max_jitter, self.max_jitter))
-                if self.deadline is not None and time.monotonic() - began + pause > self.deadline:
-                    raise RetryFailedError(f"it has failed for {self.deadline} s, last with: {error}") from error
-                if self._interrupt is not None and self._interrupt():
-                    raise RetryFailedError("the retries were interrupted") from error
-                self._sleep(pause)
-                delay *= self.backoff
+            except ConnectionClosedError:
+                raise
+            except self.retry_exceptions as error:
+                if next(attempts) == self.max_tries:
+                    problem = f"all {self.max_tries} attempts have failed, the last with: {error!r}"
+                    raise RetryFailedError(problem) from error
+
+                pause = delay * random.uniform(1 - self.max_jitter, 1 + self.max_jitter)
+                if self.deadline is not None and time.monotonic() - began + pause >= self.deadline:
+                    problem = f"it has failed for {self.deadline} s, last with: {error!r}"
+                    raise RetryFailedError(problem) from error
+
+                self._pause(pause)
+                delay = min(pause * self.backoff, self.max_delay)
+
+    def _pause(self, seconds: float) -> None:
+        if self.interrupt is None:
+            self.sleep_func(seconds)
+            return
+
+        while True:
+            self.sleep_func(min(seconds, INTERRUPT_PERIOD))
+            if self.interrupt():
+                raise InterruptedError("the attempts were interrupted")
+            seconds -= INTERRUPT_PERIOD
+            if seconds <= 0:
+                return

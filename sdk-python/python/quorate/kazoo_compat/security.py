@@ -35,6 +35,9 @@ class ACL(NamedTuple):
         names = ("READ", "WRITE", "CREATE", "DELETE", "ADMIN")
         return [name for name in names if self.perms & getattr(Permissions, name)]
 
+    def __repr__(self) -> str:
+        return f"ACL(perms={self.perms}, acl_list={self.acl_list}, id={self.id!r})"
+
 
 ANYONE_ID_UNSAFE = Id("world", "anyone")
 AUTH_IDS = Id("auth", "")
@@ -80,6 +83,8 @@ def to_lines(acl: Iterable[ACL] | None) -> list[str]:
     """ACL entries as ``quorate`` has them."""
     lines = []
     for entry in acl or ():
+        if not hasattr(entry, "perms"):
+            raise TypeError(f"an ACL must be a list of ACL objects, but it has {entry!r}")
         letters = "".join(letter for letter, bit in LETTERS.items() if entry.perms & bit)
         lines.append(f"{entry.id.scheme}:{entry.id.id}:{letters}")
     return lines

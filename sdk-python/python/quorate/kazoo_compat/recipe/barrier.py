@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import socket
-import threading
 import uuid
+from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
 from ..exceptions import KazooException, NodeExistsError, NoNodeError
 from ..protocol.states import EventType, WatchedEvent
+from ..retry import KazooRetry, RetryFailedError
+from .lock import Deadline
 
 if TYPE_CHECKING:
     from ..client import KazooClient
+
+log = logging.getLogger(__name__)
 
 
 class Barrier:
@@ -23,26 +28,30 @@ class Barrier:
         self.path = path
 
     def create(self) -> None:
-        self.client.ensure_path(self.path)
+        self.client.retry(self.client.ensure_path, self.path)
 
     def remove(self) -> bool:
         """Returns whether it was in place."""
         try:
-            return self.client.delete(self.path)
+            return self.client.retry(self.client.delete, self.path)
         except NoNodeError:
             return False
 
     def wait(self, timeout: float | None = None) -> bool:
         """Waits until it is removed. Returns False after ``timeout`` seconds."""
-        removed = threading.Event()
+        deadline = Deadline(timeout)
+        events: SimpleQueue[WatchedEvent] = SimpleQueue()
 
-        def changed(event: WatchedEvent) -> None:
-            if event.type == EventType.DELETED or self.client.exists(self.path, watch=changed) is None:
-                removed.set()
-
-        if self.client.exists(self.path, watch=changed) is None:
-            return True
-        return removed.wait(timeout)
+        # Other changes end the watch too, and so does a lost connection.
+        while True:
+            retry = KazooRetry(max_tries=None, max_delay=1, deadline=deadline.left())
+            try:
+                if retry(self.client.exists, self.path, events.put) is None:
+                    return True
+                if events.get(timeout=deadline.left()).type == EventType.DELETED:
+                    return True
+            except (Empty, RetryFailedError):
+                return False
 
 
 class DoubleBarrier:
@@ -58,40 +67,57 @@ class DoubleBarrier:
         self._identifier = identifier or f"{socket.getfqdn()}-{os.getpid()}"
 
     def enter(self) -> None:
-        """Waits until all have entered."""
-        self.client.ensure_path(self.path)
-        ready, path = threading.Event(), f"{self.path}/ready"
+        """Waits until all have entered. As in kazoo, only ``participating`` shows a failure."""
+        self.participating = False
         try:
+            self.client.retry(self._enter)
+        except KazooException as error:
+            log.warning("the barrier %s wasn't entered: %r", self.path, error)
+            self._delete(self.create_path)
+        else:
+            self.participating = True
+
+    def _enter(self) -> None:
+        self.client.ensure_path(self.path)
+        ready = f"{self.path}/ready"
+        events: SimpleQueue[WatchedEvent] = SimpleQueue()
+
+        while True:
             # The watch comes first: the last party creates this znode at any moment from now on.
-            there = self.client.exists(path, watch=lambda _: ready.set())
+            is_ready = self.client.exists(ready, watch=events.put) is not None
             try:
                 self.client.create(self.create_path, self._identifier.encode(), ephemeral=True)
             except NodeExistsError:
-                # An earlier call has created it, and its answer was lost.
+                # An earlier attempt has created it.
                 pass
+
             if len(self.client.get_children(self.path)) >= self.num_clients:
-                self.client.ensure_path(path)
-            elif there is None:
-                ready.wait()
-            self.participating = True
-        except KazooException:
-            self._delete(self.create_path)
-            raise
+                self.client.ensure_path(ready)
+                return
+            # A lost connection ends the watch, and a lost session also removes this party.
+            if is_ready or events.get().type != EventType.NONE:
+                return
 
     def leave(self) -> None:
         """Waits until all have left: each deletes its znode, the one with the lowest name last."""
-        self._delete(f"{self.path}/ready")
         try:
-            while names := sorted(self.client.get_children(self.path)):
-                if names == [self.node_name]:
-                    self._delete(self.create_path)
-                    break
-                other = names[-1] if names[0] == self.node_name else names[0]
-                if names[0] != self.node_name:
-                    self._delete(self.create_path)
-                Barrier(self.client, f"{self.path}/{other}").wait()
+            self.client.retry(self._leave)
+        except KazooException as error:
+            log.warning("the barrier %s was left without waiting: %r", self.path, error)
+            self._delete(self.create_path)
         finally:
             self.participating = False
+
+    def _leave(self) -> None:
+        self._delete(f"{self.path}/ready")
+        while names := sorted(self.client.get_children(self.path)):
+            if names == [self.node_name]:
+                self._delete(self.create_path)
+                break
+            other = names[-1] if names[0] == self.node_name else names[0]
+            if names[0] != self.node_name:
+                self._delete(self.create_path)
+            Barrier(self.client, f"{self.path}/{other}").wait()
 
     def _delete(self, path: str) -> None:
         try:

@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 
 
 class Counter:
-    """``counter += 2`` and ``counter -= 1`` change it. Its type is that of ``default``."""
+    """``counter += 2`` and ``counter -= 1`` change it. Its type is that of ``default``.
+
+    As in kazoo, a change whose answer was lost is repeated, so it may be applied twice.
+    """
 
     def __init__(self, client: KazooClient, path: str, default: Any = 0, support_curator: bool = False) -> None:
         if support_curator and not isinstance(default, int):
@@ -20,6 +23,7 @@ class Counter:
         self.client = client
         self.path = path
         self.default = default
+        self.default_type = type(default)
         self.support_curator = support_curator
         self.pre_value: Any = None
         """The value before the last change."""
@@ -44,6 +48,9 @@ class Counter:
     def _change(self, difference: Any) -> Self:
         if not isinstance(difference, type(self.default)):
             raise TypeError("invalid type for value change")
+        return self.client.retry(self._add, difference)
+
+    def _add(self, difference: Any) -> Self:
         while True:
             before, version = self._read()
             after = before + difference

@@ -19,7 +19,7 @@ from ..exceptions import (
     OperationTimeoutError,
     SessionExpiredError,
 )
-from ..protocol.states import KazooState
+from ..protocol.states import KazooState, WatchedEvent
 
 if TYPE_CHECKING:
     from ..client import KazooClient
@@ -55,8 +55,9 @@ class Lock:
         self.cancelled = False
         self.node: str | None = None
         self.prefix = uuid.uuid4().hex + self._MARK
+        self.create_path = f"{path}/{self.prefix}"
         self._rivals = (*self._RIVALS, *extra_lock_patterns)
-        self._wake = threading.Event()
+        self.wake_event = threading.Event()
         self._free = threading.Condition()
         self._acquiring = False
 
@@ -106,7 +107,7 @@ class Lock:
 
         try:
             while True:
-                self._wake.clear()
+                self.wake_event.clear()
                 if self.cancelled:
                     self.cancelled = False
                     raise CancelledError("the wait for the lock was cancelled")
@@ -116,7 +117,10 @@ class Lock:
                 own = next((name for name in names if name.startswith(self.prefix)), None)
                 if own is None:
                     create = self.client.create(
-                        f"{self.path}/{self.prefix}", self.data, ephemeral=ephemeral, sequence=True
+                        self.create_path,
+                        self.data,
+                        ephemeral=ephemeral,
+                        sequence=True,
                     )
                     self.node = create.rpartition("/")[2]
                     continue
@@ -130,15 +134,18 @@ class Lock:
                     return False
 
                 last = max(before, key=lambda name: rivals[name])
-                if self.client.exists(f"{self.path}/{last}", watch=lambda _: self._wake.set()) is None:
+                if self.client.exists(f"{self.path}/{last}", watch=self._on_event) is None:
                     continue
-                if not self._wake.wait(deadline.left()):
+                if not self.wake_event.wait(deadline.left()):
                     raise LockTimeout(f"Failed to acquire lock on {self.path} after {timeout} seconds")
         finally:
             self.client.remove_listener(listener)
 
     def _on_state(self, state: str) -> None:
-        self._wake.set()
+        self.wake_event.set()
+
+    def _on_event(self, event: WatchedEvent) -> None:
+        self.wake_event.set()
 
     def _leave_line(self) -> None:
         try:
@@ -153,7 +160,7 @@ class Lock:
     def cancel(self) -> None:
         """Makes a thread that waits raise CancelledError."""
         self.cancelled = True
-        self._wake.set()
+        self.wake_event.set()
 
     def release(self) -> bool:
         """Returns whether it was held."""
@@ -176,9 +183,11 @@ class Lock:
         identifiers = []
         for name in sorted(numbers, key=lambda name: numbers[name]):
             try:
-                identifiers.append(self.client.get(f"{self.path}/{name}")[0].decode())
+                data = self.client.get(f"{self.path}/{name}")[0]
             except NoNodeError:
                 continue
+            if data is not None:
+                identifiers.append(data.decode())
         return identifiers
 
     def __enter__(self) -> Self:
@@ -214,8 +223,9 @@ class Semaphore:
         self.create_path = f"{path}/{uuid.uuid4().hex}"
         self.lock_path = f"{path}-__lock__"
         self._checked = False
+        self._is_session_lost = False
         self._lock: Lock | None = None
-        self._wake = threading.Event()
+        self.wake_event = threading.Event()
 
     def _check_limit(self) -> None:
         """The first that uses a semaphore writes its limit; all others must have the same."""
@@ -224,7 +234,7 @@ class Semaphore:
         if self.client.exists(self.path) is None:
             self.client.ensure_path(self.path)
             self.client.set(self.path, str(self.max_leases).encode())
-        stored = self.client.get(self.path)[0]
+        stored = self.client.get(self.path)[0] or b""
         if stored.isdigit() and int(stored) != self.max_leases:
             raise ValueError(f"Inconsistent max leases: {int(stored)}, expected: {self.max_leases}")
         self._checked = True
@@ -233,6 +243,18 @@ class Semaphore:
         """Waits for a lease. Raises LockTimeout after ``timeout`` seconds, ValueError if another limit is stored."""
         deadline = Deadline(timeout)
         self.cancelled = False
+        while True:
+            try:
+                return self._try_acquire(blocking, deadline, timeout)
+            except ConnectionClosedError:
+                raise
+            except (ConnectionLoss, OperationTimeoutError, SessionExpiredError):
+                if deadline.left() == 0:
+                    raise
+                time.sleep(0.1)
+
+    def _try_acquire(self, blocking: bool, deadline: Deadline, timeout: float | None) -> bool:
+        self._is_session_lost = False
         self._check_limit()
         if self.client.exists(self.create_path):
             self.is_acquired = True
@@ -254,26 +276,33 @@ class Semaphore:
 
     def _wait_for_lease(self, blocking: bool, deadline: Deadline, timeout: float | None) -> bool:
         while True:
-            self._wake.clear()
+            self.wake_event.clear()
             if self.cancelled:
                 raise CancelledError("the wait for the semaphore was cancelled")
-            holders = self.client.get_children(self.path, watch=lambda _: self._wake.set() if blocking else None)
+            holders = self.client.get_children(self.path, self._on_event if blocking else None)
+            if self._is_session_lost:
+                # Without the lock, two could see the same free lease.
+                raise SessionExpiredError("the session has ended during the wait for the semaphore")
             if len(holders) < self.max_leases:
                 self.client.create(self.create_path, self.data, ephemeral=True)
                 return True
             if not blocking:
                 return False
-            if not self._wake.wait(deadline.left()):
+            if not self.wake_event.wait(deadline.left()):
                 raise LockTimeout(f"Failed to acquire semaphore on {self.path} after {timeout} seconds")
 
     def _on_state(self, state: str) -> None:
         if state == KazooState.LOST:
-            self._wake.set()
+            self._is_session_lost = True
+            self.wake_event.set()
+
+    def _on_event(self, event: WatchedEvent) -> None:
+        self.wake_event.set()
 
     def cancel(self) -> None:
         """Makes a thread that waits raise CancelledError."""
         self.cancelled = True
-        self._wake.set()
+        self.wake_event.set()
         if (lock := self._lock) is not None:
             lock.cancel()
 
@@ -301,7 +330,7 @@ class Semaphore:
         holders = []
         for name in self.client.get_children(self.path) if self.client.exists(self.path) else []:
             try:
-                holders.append(self.client.get(f"{self.path}/{name}")[0].decode())
+                holders.append((self.client.get(f"{self.path}/{name}")[0] or b"").decode())
             except NoNodeError:
                 continue
         return holders

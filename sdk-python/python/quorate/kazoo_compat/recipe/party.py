@@ -29,6 +29,9 @@ class Party:
         return uuid.uuid4().hex + self._MARK
 
     def join(self) -> None:
+        self.client.retry(self._join)
+
+    def _join(self) -> None:
         self.client.ensure_path(self.path)
         try:
             self.client.create(self.create_path, self.data, ephemeral=True)
@@ -41,18 +44,19 @@ class Party:
         """Returns whether it was a member."""
         self.participating = False
         try:
-            return self.client.delete(self.create_path)
+            return self.client.retry(self.client.delete, self.create_path)
         except NoNodeError:
             return False
 
     def _members(self) -> list[str]:
-        self.client.ensure_path(self.path)
-        return [name for name in self.client.get_children(self.path) if self._MARK in name]
+        self.client.retry(self.client.ensure_path, self.path)
+        names = self.client.retry(lambda: self.client.get_children(self.path))
+        return [name for name in names if self._MARK in name]
 
     def __iter__(self) -> Iterator[str]:
         for name in self._members():
             try:
-                yield self.client.get(f"{self.path}/{name}")[0].decode()
+                yield (self.client.retry(self.client.get, f"{self.path}/{name}")[0] or b"").decode()
             except NoNodeError:
                 continue
 

@@ -7,6 +7,7 @@ import uuid
 from typing import TYPE_CHECKING
 
 from ..exceptions import NodeExistsError, NoNodeError
+from ..protocol.states import WatchedEvent
 from .lock import Deadline
 
 if TYPE_CHECKING:
@@ -36,6 +37,9 @@ class Queue:
 
     def get(self) -> bytes | None:
         """Removes the first item, and returns it. Returns None if the queue is empty."""
+        return self.client.retry(self._get)
+
+    def _get(self) -> bytes | None:
         self.client.ensure_path(self.path)
         while names := self.client.get_children(self.path):
             path = f"{self.path}/{min(names)}"
@@ -50,7 +54,7 @@ class Queue:
 
     def __len__(self) -> int:
         self.client.ensure_path(self.path)
-        return self.client.get(self.path)[1].children_count
+        return self.client.retry(self.client.get, self.path)[1].children_count
 
 
 class LockingQueue:
@@ -64,6 +68,7 @@ class LockingQueue:
         self._entries = f"{path}/entries"
         self._taken = f"{path}/taken"
         self._ensured = False
+        self._changed = threading.Event()
 
     def _ensure(self) -> None:
         if not self._ensured:
@@ -73,7 +78,7 @@ class LockingQueue:
 
     def __len__(self) -> int:
         self._ensure()
-        return self.client.get(self._entries)[1].children_count
+        return self.client.retry(self.client.get, self._entries)[1].children_count
 
     def put(self, value: bytes, priority: int = 100) -> None:
         """Low numbers of ``priority`` come first."""
@@ -96,17 +101,23 @@ class LockingQueue:
         Until ``consume`` or ``release`` it returns the same item again.
         """
         self._ensure()
-        deadline, changed = Deadline(timeout), threading.Event()
+        deadline = Deadline(timeout)
         while self.processing_element is None:
-            changed.clear()
-            taken = set(self.client.get_children(self._taken, watch=lambda _: changed.set()))
-            names = sorted(self.client.get_children(self._entries, watch=lambda _: changed.set()))
+            self._changed.clear()
+            taken = set(self.client.retry(self._watch_children, self._taken))
+            names = sorted(self.client.retry(self._watch_children, self._entries))
             self.processing_element = next(
                 filter(None, map(self._lock, (name for name in names if name not in taken))), None
             )
-            if self.processing_element is None and not changed.wait(deadline.left()):
+            if self.processing_element is None and not self._changed.wait(deadline.left()):
                 return None
         return self.processing_element[1]
+
+    def _watch_children(self, path: str) -> list[str]:
+        return self.client.get_children(path, self._on_event)
+
+    def _on_event(self, event: WatchedEvent) -> None:
+        self._changed.set()
 
     def _lock(self, name: str) -> tuple[str, bytes] | None:
         try:
@@ -114,7 +125,7 @@ class LockingQueue:
         except NodeExistsError:
             return None
         try:
-            return name, self.client.get(f"{self._entries}/{name}")[0]
+            return name, self.client.retry(self.client.get, f"{self._entries}/{name}")[0]
         except NoNodeError:
             # Another consumer has finished it in the meantime.
             self.client.delete(f"{self._taken}/{name}")
@@ -124,8 +135,9 @@ class LockingQueue:
         """Whether the item is still locked by this object."""
         if self.processing_element is None:
             return False
+        path = f"{self._taken}/{self.processing_element[0]}"
         try:
-            return self.client.get(f"{self._taken}/{self.processing_element[0]}")[0] == self.id
+            return self.client.retry(self.client.get, path)[0] == self.id
         except NoNodeError:
             return False
 
