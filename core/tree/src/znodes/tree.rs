@@ -513,7 +513,7 @@ impl Tree {
                 return Err(format!("{path}: an empty list of children"));
             }
             if let Some(stray) = node
-                .children
+                .children()
                 .iter()
                 .flat_map(|list| list.iter())
                 .find(|c| path::parent_of(c) != Some(path))

@@ -260,13 +260,13 @@ pub const KEYS: &[Key] = &[
         "raft.election_min_ms",
         ms(50, 60_000),
         "600",
-        "shortest time without a heartbeat after which a follower starts an election",
+        "time after which a leader is replaced if it answers none of a majority",
     ),
     key(
         "raft.election_max_ms",
         ms(50, 60_000),
         "1200",
-        "longest such time; the random choice in between avoids split votes",
+        "lease of a leader; in other cases an election follows after it and a random time up to this",
     ),
     key(
         "raft.snapshot_entries",

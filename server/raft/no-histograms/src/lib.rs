@@ -24,6 +24,9 @@ impl<T> Histogram<T> {
     #[inline]
     pub fn record(&mut self, _value: u64) {}
 
+    /// Discards several equal values.
+    pub fn record_n(&mut self, _value: u64, _count: u64) {}
+
     /// Returns the percentiles of no samples.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
