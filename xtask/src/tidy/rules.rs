@@ -67,6 +67,7 @@ pub(super) const CRATES: &[Crate] = &[
             "sha2",
             "smallvec",
             "thiserror",
+            "triomphe",
             "xxhash-rust",
             "zstd",
         ]),
@@ -125,6 +126,8 @@ pub(super) const CRATES: &[Crate] = &[
         external: None,
         never: &["openraft", "wasmtime", "redb"],
     },
+    // In `server/raft/no-histograms`.
+    Crate { name: "base2histogram", internal: &[], external: Some(&[]), never: &[] },
     Crate {
         name: "quorate-wal",
         internal: &["quorate-seam"],

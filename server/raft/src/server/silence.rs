@@ -202,7 +202,7 @@ impl Node {
     }
 }
 
-/// Returns the voter that starts the election, if the leader is silent for a majority of each group.
+/// Returns the voter that starts the election, if a majority of each group agrees.
 ///
 /// That is the one with the longest log, and among equals with the lowest id. Voters that don't
 /// agree yet count for this choice, too, so that all make the same one and votes don't split.
