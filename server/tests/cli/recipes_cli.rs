@@ -136,11 +136,12 @@ impl Setup {
 }
 
 /// Checks that docs/recipes/upgrade.md shows the difference that `replay` has printed, apart from
-/// its numbers.
+/// its numbers and the name of the host.
 fn assert_is_on_page(printed: &str) {
     let without_numbers = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
     let start = printed.find("first entry that differs").expect("a difference");
-    let block = format!("```\n{}```", &printed[start..]);
+    let host = format!(r#""host":"{}""#, rustix::system::uname().nodename().to_string_lossy());
+    let block = format!("```\n{}```", &printed[start..]).replace(&host, r#""host":"vm""#);
 
     let page = include_str!("../../../docs/recipes/upgrade.md");
     assert!(without_numbers(page).contains(&without_numbers(&block)), "{printed}");
