@@ -42,7 +42,7 @@ use quorate_model::{
     limits::{NOTICES_MAX, SESSION_TIMEOUT_DEFAULT_MS},
     path::{self, PathError},
 };
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio_stream::wrappers::WatchStream;
 
 use crate::{
@@ -53,8 +53,8 @@ use crate::{
         claims::Claims,
         watches::Watching,
     },
-    session::{Config, Done, Entropy, Reopen, State},
-    transport::{BootClock, Clock, Command, Driver, Scope, SessionStatus, Shared, Tcp, mailbox},
+    session::{Config, Entropy, Reopen, State},
+    transport::{BootClock, Clock, Command, Driver, Scope, SessionStatus, Shared, Tcp},
     types::{
         connect::Connect,
         error::{Error, Result},
@@ -287,7 +287,7 @@ impl Builder {
         let hosts = Hosts::new(target.hosts, u64::from_le_bytes(seed));
         let namespace = Namespace::new(&target.namespace);
 
-        let (mailbox, task_end) = mailbox::ends();
+        let (commands, task_end) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
             reader_status: watch::Sender::new(SessionStatus {
@@ -309,7 +309,7 @@ impl Builder {
             config,
             entropy: self.entropy,
             shared: shared.clone(),
-            mailbox: task_end,
+            commands: task_end,
             connector,
             namespace: namespace.clone(),
             hosts,
@@ -318,7 +318,7 @@ impl Builder {
         tokio::spawn(driver.run());
 
         let inner = Inner {
-            mailbox,
+            commands,
             shared,
             namespace,
             operation_timeout: self.operation_timeout,
@@ -333,7 +333,7 @@ impl Builder {
 }
 
 pub(crate) struct Inner {
-    pub(crate) mailbox: mailbox::HandleEnd<Command, Result<Done>>,
+    commands: mpsc::UnboundedSender<Command>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) namespace: Namespace,
     pub(crate) operation_timeout: Duration,
@@ -545,7 +545,7 @@ impl Client {
 
     /// Passes a command that has no result to the client's task.
     pub(crate) fn send(&self, command: Command) -> Result<()> {
-        if self.inner.mailbox.send(command) { Ok(()) } else { Err(task_ended()) }
+        self.inner.commands.send(command).map_err(|_| task_ended())
     }
 
     /// Refuses a path that no node could accept, with the reason.

@@ -2,10 +2,10 @@
 //! [`Connect`]. It speaks plain frames (`quorate_proto::frame`). The administrative services use
 //! gRPC (`transport/grpc.rs`).
 //!
-//! Calls reach the task through its mailbox (`transport/mailbox.rs`) and are combined into one
-//! frame per wake-up, so batches grow with the load and no call waits for a batch to fill. A call
-//! needs no task and no timer. The task ends when the client is closed and its last handle is
-//! dropped. Dropping the last handle closes the session if possible.
+//! Calls reach the task through a channel and are combined into one frame per wake-up, so batches
+//! grow with the load and no call waits for a batch to fill. A call needs no task and no timer. The
+//! task ends when the client is closed and its last handle is dropped. Dropping the last handle
+//! closes the session if possible.
 //!
 //! [`Connect`], [`Clock`] and the entropy of `Builder::entropy` are the only access to the outside,
 //! so that a simulation can run the client as it ships. Sleeping is tokio's, which a simulation
@@ -39,14 +39,14 @@ use quorate_proto::{
 use quorate_resolver::Resolver;
 use tokio::{
     io::AsyncWrite,
-    sync::{broadcast, watch},
+    sync::{broadcast, mpsc, oneshot, watch},
     time::{Instant, sleep_until},
 };
 use tokio_util::codec::Framed;
 
 use crate::{
     session::{Action, Call, Config, Done, Entropy, Output, Request, Session, State, WatchRequest},
-    transport::{mailbox::TaskKey, queue::Queue, silence::SilenceCheck, socket::Socket},
+    transport::{queue::Queue, silence::SilenceCheck, socket::Socket},
     types::{
         error::Error,
         hosts::{Hosts, UNIX},
@@ -58,7 +58,6 @@ use crate::{
 mod clock;
 #[cfg(feature = "admin")]
 mod grpc;
-pub(crate) mod mailbox;
 pub(crate) mod queue;
 mod silence;
 mod socket;
@@ -71,6 +70,9 @@ pub use crate::types::connect::{Connect, Io};
 /// No further frame is built while this many bytes wait for the connection, so that waiting calls
 /// can still be combined.
 const OUTPUT_HIGH_BYTES: usize = 64 * 1024;
+
+/// Number of commands that the task takes at once.
+const BATCH_MAX: usize = 1024;
 
 /// How often a host may accept a connection and stay silent before it counts as unreachable.
 const SILENT_MAX: usize = 2;
@@ -123,7 +125,7 @@ pub(crate) enum Command {
     /// `handle`: cancels a recipe's call later; 0 for everything else.
     Submit {
         request: Request,
-        key: TaskKey,
+        waiter: Waiter,
         timeout_ms: u64,
         handle: u64,
         scope: Scope,
@@ -137,7 +139,7 @@ pub(crate) enum Command {
     Unwatch(u64),
     ResumeWatch(u64),
     Close {
-        key: TaskKey,
+        waiter: Waiter,
         timeout_ms: u64,
     },
     Reopen,
@@ -146,14 +148,12 @@ pub(crate) enum Command {
     Resume,
 }
 
-type Mailbox = mailbox::TaskEnd<Command, Result<Done, Error>>;
-
 /// Receives the result of a call.
-type Waiter<'a> = mailbox::Waiter<'a, Command, Result<Done, Error>>;
+pub(crate) type Waiter = oneshot::Sender<Result<Done, Error>>;
 
-impl Call for Waiter<'_> {
+impl Call for Waiter {
     fn is_abandoned(&self) -> bool {
-        self.has_left()
+        self.is_closed()
     }
 }
 
@@ -193,7 +193,7 @@ pub(crate) struct Driver {
     pub(crate) config: Config,
     pub(crate) entropy: Entropy,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) mailbox: Mailbox,
+    pub(crate) commands: mpsc::UnboundedReceiver<Command>,
     pub(crate) connector: Arc<dyn Connect>,
     pub(crate) namespace: Namespace,
     pub(crate) hosts: Hosts,
@@ -213,7 +213,7 @@ enum Wire {
 impl Wire {
     /// Encodes the frames that the session has to send. Returns whether the output buffer became
     /// full before all of them were encoded.
-    fn fill_output(&mut self, session: &mut Session<Waiter<'_>>, now: u64) -> bool {
+    fn fill_output(&mut self, session: &mut Session<Waiter>, now: u64) -> bool {
         let Self::Up(framed) = self else { return false };
         while session.wants_to_send(now) {
             if framed.write_buffer().len() >= OUTPUT_HIGH_BYTES {
@@ -312,7 +312,7 @@ impl Failures {
 
 impl Driver {
     pub(crate) async fn run(self) {
-        let Self { config, entropy, shared, mailbox, connector, namespace, hosts, host_count } =
+        let Self { config, entropy, shared, mut commands, connector, namespace, hosts, host_count } =
             self;
         let mut session = Session::new(config, hosts, entropy, shared.clock.now_ms());
         let mut wire = Wire::default();
@@ -365,8 +365,8 @@ impl Driver {
                     .reset(Instant::now() + Duration::from_millis(wake_at.saturating_sub(now)));
             }
             let wake = tokio::select! {
-                taken = poll_fn(|cx| mailbox.poll_commands(cx, &mut batch)), if handles_left => {
-                    if taken { Wake::Commands } else { Wake::NoHandles }
+                taken = commands.recv_many(&mut batch, BATCH_MAX), if handles_left => {
+                    if taken > 0 { Wake::Commands } else { Wake::NoHandles }
                 }
                 wake = poll_fn(|cx| wire.poll(cx, full)) => wake,
                 other = poll_fn(|cx| silence.poll(cx)) => Wake::Compared(other),
@@ -381,7 +381,7 @@ impl Driver {
                 }
                 Wake::Commands => {
                     for command in batch.drain(..) {
-                        perform(&mut session, &mailbox, command, now, &mut watches);
+                        perform(&mut session, command, now, &mut watches);
                     }
                 }
                 Wake::Dialed(Ok(io)) => {
@@ -393,7 +393,7 @@ impl Driver {
                     silence = SilenceCheck::Idle;
                     let results = session.receive_frame(now, frame);
                     update_shared(&session, &shared);
-                    mailbox.deliver(results.map(|(call, done)| (call, Ok(done))));
+                    results.for_each(|(waiter, done)| answer(waiter, Ok(done)));
                 }
                 Wake::Dialed(Err(error)) | Wake::Frame(Some(Err(error))) => {
                     wire = Wire::None;
@@ -419,30 +419,29 @@ impl Driver {
     }
 }
 
-fn perform<'a>(
-    session: &mut Session<Waiter<'a>>,
-    mailbox: &'a Mailbox,
+/// Passes a result to its caller, unless that has stopped waiting.
+fn answer(waiter: Waiter, result: Result<Done, Error>) {
+    let _ = waiter.send(result);
+}
+
+fn perform(
+    session: &mut Session<Waiter>,
     command: Command,
     now: u64,
     watches: &mut HashMap<u64, Arc<Queue>>,
 ) {
     match command {
-        Command::Submit { request, key, scope: Scope::Only(wanted), .. }
+        Command::Submit { request, waiter, scope: Scope::Only(wanted), .. }
             if session.id() != Some(wanted) =>
         {
             let error = Error::never(Code::SessionExpired, request.about(), "");
-            mailbox.waiter(key).send(Err(error));
+            answer(waiter, Err(error));
         }
-        Command::Submit { request, key, timeout_ms, scope: Scope::Watch, .. } => {
-            session.submit_for_watch(request, mailbox.waiter(key), now.saturating_add(timeout_ms));
+        Command::Submit { request, waiter, timeout_ms, scope: Scope::Watch, .. } => {
+            session.submit_for_watch(request, waiter, now.saturating_add(timeout_ms));
         }
-        Command::Submit { request, key, timeout_ms, handle, .. } => {
-            session.submit_call(
-                request,
-                mailbox.waiter(key),
-                now.saturating_add(timeout_ms),
-                handle,
-            );
+        Command::Submit { request, waiter, timeout_ms, handle, .. } => {
+            session.submit_call(request, waiter, now.saturating_add(timeout_ms), handle);
         }
         Command::Withdraw(handle) => session.withdraw(handle),
         Command::Watch { id, request, queue } => {
@@ -458,8 +457,8 @@ fn perform<'a>(
                 session.resume_watch(id, queue.resume());
             }
         }
-        Command::Close { key, timeout_ms } => {
-            session.close(Some(mailbox.waiter(key)), now.saturating_add(timeout_ms))
+        Command::Close { waiter, timeout_ms } => {
+            session.close(Some(waiter), now.saturating_add(timeout_ms))
         }
         Command::Reopen => session.reopen(now),
         Command::ConnectForReaders => session.connect_for_readers(),
@@ -470,7 +469,7 @@ fn perform<'a>(
 
 /// Stores the numbers that handles read. Call it before passing on a result, so that they are at
 /// least as new.
-fn update_shared(session: &Session<Waiter<'_>>, shared: &Shared) {
+fn update_shared(session: &Session<Waiter>, shared: &Shared) {
     shared.last_zxid.store(session.last_zxid().0, Ordering::Release);
     shared.session.store(session.id().map_or(0, |id| id.0), Ordering::Release);
     shared.timeout_ms.store(session.timeout_ms(), Ordering::Release);
@@ -480,7 +479,7 @@ fn update_shared(session: &Session<Waiter<'_>>, shared: &Shared) {
 /// Passes on everything that the session has for its callers: a change of state before the results
 /// that follow it.
 fn publish(
-    session: &mut Session<Waiter<'_>>,
+    session: &mut Session<Waiter>,
     shared: &Shared,
     namespace: &Namespace,
     watches: &mut HashMap<u64, Arc<Queue>>,
@@ -506,7 +505,10 @@ fn publish(
                 });
             }
             Output::Done { call, result } => {
-                call.send(result.map_err(|error| error.map_about(|about| namespace.short(about))));
+                answer(
+                    call,
+                    result.map_err(|error| error.map_about(|about| namespace.short(about))),
+                );
             }
             Output::Notice(notice) => {
                 // An error means that there is no listener.

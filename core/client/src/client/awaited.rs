@@ -5,20 +5,18 @@
 
 use std::{
     pin::Pin,
-    task::{Context, Poll, Waker, ready},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use quorate_model::{Code, Read, SessionId, Write, Zxid, limits::COMMAND_MAX_BYTES};
 use quorate_proto::convert::Op;
+use tokio::sync::oneshot;
 
 use crate::{
     client::{Client, Consistency},
     session::{Done, Request},
-    transport::{
-        Command, Scope,
-        mailbox::{CallerKey, TaskKey},
-    },
+    transport::{Command, Scope, Waiter},
     types::error::{Error, Result},
 };
 
@@ -26,7 +24,7 @@ use crate::{
 /// the result.
 pub(crate) struct Awaited {
     pub(crate) client: Client,
-    key: Option<CallerKey>,
+    result: Option<oneshot::Receiver<Result<Done>>>,
 }
 
 /// The options of a request.
@@ -47,28 +45,22 @@ impl From<Duration> for Options {
 
 impl Awaited {
     pub(crate) fn new(client: Client) -> Self {
-        Self { client, key: None }
+        Self { client, result: None }
     }
 
     /// Whether a request was started, and its result was not returned yet.
     pub(crate) fn is_under_way(&self) -> bool {
-        self.key.is_some()
+        self.result.is_some()
     }
 
-    /// Sends a write as it is, without applying the namespace. The result wakes `waker`, unless a
-    /// poll replaces it.
+    /// Sends a write as it is, without applying the namespace.
     ///
     /// Errors: `TooLarge` beyond the limits. They apply to what the cluster receives, because a
     /// node closes the connection of a client that sends more.
     #[inline(always)]
-    pub(crate) fn start_write(
-        &mut self,
-        write: Write,
-        options: Options,
-        waker: &Waker,
-    ) -> Result<()> {
+    pub(crate) fn start_write(&mut self, write: Write, options: Options) -> Result<()> {
         let checked = write.check_limits();
-        self.start(Op::Write { seq: 0, write }, checked, options, waker)
+        self.start(Op::Write { seq: 0, write }, checked, options)
     }
 
     /// As [`Awaited::start_write`], for a read.
@@ -78,32 +70,24 @@ impl Awaited {
         read: Read,
         how: Consistency,
         options: Options,
-        waker: &Waker,
     ) -> Result<()> {
         let checked = if let Read::Query(query) = &read { query.check_limits() } else { Ok(()) };
         self.start(
             Op::Read { read, local: how == Consistency::Local, min_zxid: Zxid(0) },
             checked,
             options,
-            waker,
         )
     }
 
     /// Closes the session.
     pub(crate) fn start_close(&mut self, timeout: Duration) -> Result<()> {
-        self.submit(Waker::noop(), |key| Command::Close { key, timeout_ms: whole_ms(timeout) })
+        self.submit(|waiter| Command::Close { waiter, timeout_ms: whole_ms(timeout) })
     }
 
     // Inlined, so that the request is built in place instead of being copied from one function to
     // the next.
     #[inline(always)]
-    fn start(
-        &mut self,
-        op: Op,
-        checked: Result<(), String>,
-        options: Options,
-        waker: &Waker,
-    ) -> Result<()> {
+    fn start(&mut self, op: Op, checked: Result<(), String>, options: Options) -> Result<()> {
         let request = match self.client.trace {
             Some(trace) => Request::traced(op, trace),
             None => op.into(),
@@ -114,9 +98,9 @@ impl Awaited {
 
         let Options { timeout, handle, session } = options;
         let scope = session.map_or(self.client.scope, Scope::Only);
-        self.submit(waker, |key| Command::Submit {
+        self.submit(|waiter| Command::Submit {
             request,
-            key,
+            waiter,
             timeout_ms: whole_ms(timeout),
             handle,
             scope,
@@ -124,8 +108,10 @@ impl Awaited {
     }
 
     #[inline(always)]
-    fn submit(&mut self, waker: &Waker, command: impl FnOnce(TaskKey) -> Command) -> Result<()> {
-        self.key = Some(self.client.inner.mailbox.call(waker, command).ok_or_else(task_ended)?);
+    fn submit(&mut self, command: impl FnOnce(Waiter) -> Command) -> Result<()> {
+        let (waiter, result) = oneshot::channel();
+        self.client.send(command(waiter))?;
+        self.result = Some(result);
         Ok(())
     }
 
@@ -142,9 +128,11 @@ impl Awaited {
 
     /// Returns the result when it has arrived.
     #[inline(always)]
-    pub(crate) fn poll_done(&mut self, context: &Context<'_>) -> Poll<Result<Done>> {
-        let result = ready!(self.client.inner.mailbox.poll_result(&mut self.key, context));
-        Poll::Ready(result.unwrap_or_else(|| {
+    pub(crate) fn poll_done(&mut self, context: &mut Context<'_>) -> Poll<Result<Done>> {
+        let Some(receiver) = &mut self.result else { return Poll::Pending };
+        let result = ready!(Pin::new(receiver).poll(context));
+        self.result = None;
+        Poll::Ready(result.unwrap_or_else(|_| {
             Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended"))
         }))
     }
@@ -155,15 +143,6 @@ impl Future for Awaited {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<Done>> {
         self.poll_done(context)
-    }
-}
-
-impl Drop for Awaited {
-    #[inline]
-    fn drop(&mut self) {
-        if let Some(key) = self.key.take() {
-            self.client.inner.mailbox.abandon(key);
-        }
     }
 }
 

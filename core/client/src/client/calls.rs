@@ -10,7 +10,7 @@
 use std::{
     future::{Future, IntoFuture},
     pin::Pin,
-    task::{Context, Poll, Waker, ready},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -148,13 +148,7 @@ impl<A> Future for ReadCall<A> {
         if let Some(mut read) = this.read.take() {
             this.awaited.client.check_read(&read)?;
             this.awaited.client.inner.namespace.enter_read(&mut read);
-            this.awaited.start_read(
-                read,
-                this.consistency,
-                this.timeout.into(),
-                context.waker(),
-            )?;
-            return Poll::Pending;
+            this.awaited.start_read(read, this.consistency, this.timeout.into())?;
         }
         let (mut answer, zxid) = ready!(this.awaited.poll_done(context))?.read()?;
         this.awaited.client.inner.namespace.leave_answer(&mut answer);
@@ -193,8 +187,7 @@ impl<R> Future for WriteCall<R> {
         if let Some(mut write) = this.write.take() {
             this.awaited.client.check_write(&write)?;
             this.awaited.client.inner.namespace.enter_write(&mut write);
-            this.awaited.start_write(write, this.timeout.into(), context.waker())?;
-            return Poll::Pending;
+            this.awaited.start_write(write, this.timeout.into())?;
         }
         let (mut reply, zxid) = ready!(this.awaited.poll_done(context))?.write()?;
         this.awaited.client.inner.namespace.leave_reply(&mut reply);
@@ -736,11 +729,10 @@ impl Client {
     /// Sends a write to paths that are derived from this one; errors name this one.
     async fn write_for(&self, path: &str, write: Write) -> Result<()> {
         let mut awaited = Awaited::new(self.clone());
-        let done =
-            match awaited.start_write(write, self.inner.operation_timeout.into(), Waker::noop()) {
-                Ok(()) => awaited.await,
-                Err(error) => Err(error),
-            };
+        let done = match awaited.start_write(write, self.inner.operation_timeout.into()) {
+            Ok(()) => awaited.await,
+            Err(error) => Err(error),
+        };
         done.map(drop).map_err(|error| error.map_about(|_| Some(path.into())))
     }
 

@@ -99,8 +99,7 @@ impl Future for RecipeCall {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<Called>> {
         let this = &mut *self;
         if let Some(call) = this.call.take() {
-            this.awaited.start_write(Write::Call(*call), this.options, context.waker())?;
-            return Poll::Pending;
+            this.awaited.start_write(Write::Call(*call), this.options)?;
         }
         Poll::Ready(match ready!(this.awaited.poll_done(context))?.write()? {
             (Reply::Called(answer), zxid) => {
