@@ -258,7 +258,7 @@ fn json_output(mut command: Command) -> Result<Value> {
         .with_context(|| format!("`{command_line}` printed no JSON"))
 }
 
-/// Returns the results as Markdown, for `docs/performance.md`, and what misses the target.
+/// Returns the results as Markdown, for `docs/performance-clients.md`, and what misses the target.
 fn tables(results: &Results) -> String {
     let times = |client: Client, call: usize| results[&client].iter().map(move |times| times[call]);
     let compared = |left: Client, right: Client, call: usize, compare: fn(f64, f64) -> f64| {
