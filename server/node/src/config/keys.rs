@@ -260,13 +260,13 @@ pub const KEYS: &[Key] = &[
         "raft.election_min_ms",
         ms(50, 60_000),
         "600",
-        "time after which a leader is replaced if it answers none of a majority",
+        "a leader is replaced when a majority has not heard from it for this long",
     ),
     key(
         "raft.election_max_ms",
         ms(50, 60_000),
         "1200",
-        "lease of a leader; in other cases an election follows after it and a random time up to this",
+        "lease of a leader that still answers; also the longest election timeout",
     ),
     key(
         "raft.snapshot_entries",
