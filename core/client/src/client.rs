@@ -22,6 +22,7 @@ pub(crate) mod calls;
 pub(crate) mod claims;
 #[cfg(feature = "environment")]
 pub mod environment;
+mod namespace;
 pub(crate) mod recipe;
 pub(crate) mod watches;
 
@@ -29,7 +30,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll},
     time::Duration,
@@ -220,7 +221,8 @@ impl Builder {
     ///
     /// Errors: `BadArguments` for a bad connection string, and for certificates that cannot be
     /// used; why the cluster refuses this client (`AuthFailed`, `WrongCluster`, `NotInitialized`);
-    /// `ConnectionLoss` with the last failure when the time is over.
+    /// `ConnectionLoss` with the last failure when the time is over; `NotFound` for an isolated
+    /// namespace that doesn't exist.
     pub async fn connect(self, target: &str) -> Result<Client> {
         let timeout = self.connect_timeout.unwrap_or(self.operation_timeout);
         let fail_fast = self.fail_fast;
@@ -240,6 +242,7 @@ impl Builder {
         };
 
         if tokio::time::timeout(timeout, settled).await == Ok(State::Connected) {
+            client.check_namespace().await?;
             return Ok(client);
         }
         let (last_failure, end_reason) = lock(&shared.last_failure).clone();
@@ -321,6 +324,7 @@ impl Builder {
             commands,
             shared,
             namespace,
+            has_warned: AtomicBool::new(false),
             operation_timeout: self.operation_timeout,
             watches: AtomicU64::new(1),
             calls: AtomicU64::new(1),
@@ -336,6 +340,8 @@ pub(crate) struct Inner {
     commands: mpsc::UnboundedSender<Command>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) namespace: Namespace,
+    /// Whether the warning about a plain prefix was returned.
+    has_warned: AtomicBool,
     pub(crate) operation_timeout: Duration,
     /// The next watch's number.
     pub(crate) watches: AtomicU64,

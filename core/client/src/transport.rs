@@ -510,7 +510,10 @@ fn publish(
                     result.map_err(|error| error.map_about(|about| namespace.short(about))),
                 );
             }
-            Output::Notice(notice) => {
+            Output::Notice(mut notice) => {
+                if let Some(short) = namespace.short_instance(&notice.instance) {
+                    notice.instance = short.into();
+                }
                 // An error means that there is no listener.
                 let _ = shared.notices.send(notice);
             }

@@ -1,14 +1,21 @@
 //! Grants: what an identity may do beyond the ACLs of znodes.
 //!
 //! A [`Grant`] is one permission on a path and on everything below it. Administrative permissions
-//! concern the whole cluster, so their path is `/`. Not here: who has which grants, and what a
-//! request needs (`core/tree`).
+//! concern the whole cluster, so their path is `/`. A grant by name has a name instead of a path:
+//! that of a lock or a queue, the beginning of such names, or that of a namespace. Not here: who
+//! has which grants, and what a request needs (`core/tree`).
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::path;
+use crate::{
+    namespace::{self, RECIPES_ROOT},
+    path,
+};
+
+/// Greatest length of the name of a lock, a queue or a group, in bytes.
+const KEY_MAX_BYTES: usize = 200;
 
 /// What a grant allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -31,10 +38,30 @@ pub enum Permission {
     Access,
     /// All of these.
     Admin,
+    /// Acquiring, releasing and observing locks, by name.
+    Lock,
+    /// Using semaphores, by name.
+    Semaphore,
+    /// Campaigning in elections and observing them, by name.
+    Election,
+    /// Using barriers, gates and latches, by name.
+    Barrier,
+    /// Using queues, by name.
+    Queue,
+    /// Using counters, shared values and rate limits, by name.
+    Counter,
+    /// Joining and observing groups, by name.
+    Group,
+    /// Using groups that share partitions, by name.
+    Assignment,
+    /// Breaking locks, deposing leaders and expelling members of groups, by name.
+    Break,
+    /// Reading, writing and calling in an isolated namespace, by its name.
+    Namespace,
 }
 
 impl Permission {
-    /// All of them, in the order of the documentation.
+    /// Those for paths and for the whole cluster, in the order of the documentation.
     pub const ALL: [Self; 9] = [
         Self::Read,
         Self::Write,
@@ -46,6 +73,25 @@ impl Permission {
         Self::Access,
         Self::Admin,
     ];
+
+    /// Those that are granted by name.
+    pub const BY_NAME: [Self; 10] = [
+        Self::Lock,
+        Self::Semaphore,
+        Self::Election,
+        Self::Barrier,
+        Self::Queue,
+        Self::Counter,
+        Self::Group,
+        Self::Assignment,
+        Self::Break,
+        Self::Namespace,
+    ];
+
+    /// Returns every permission.
+    pub fn each() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain(Self::BY_NAME)
+    }
 
     /// Its name, as users write it.
     pub fn name(self) -> &'static str {
@@ -59,12 +105,33 @@ impl Permission {
             Self::Recipes => "recipes",
             Self::Access => "access",
             Self::Admin => "admin",
+            Self::Lock => "lock",
+            Self::Semaphore => "semaphore",
+            Self::Election => "election",
+            Self::Barrier => "barrier",
+            Self::Queue => "queue",
+            Self::Counter => "counter",
+            Self::Group => "group",
+            Self::Assignment => "assignment",
+            Self::Break => "break",
+            Self::Namespace => "namespace",
         }
     }
 
-    /// Whether it concerns paths; the others concern the whole cluster.
+    /// Whether it concerns paths.
     pub fn has_path(self) -> bool {
         matches!(self, Self::Read | Self::Write | Self::Call)
+    }
+
+    /// Whether it is granted by name.
+    pub fn has_name(self) -> bool {
+        Self::BY_NAME.contains(&self)
+    }
+
+    /// Whether it concerns the whole cluster. Such a permission is needed even while grants are not
+    /// required.
+    pub fn is_administrative(self) -> bool {
+        !self.has_path() && !self.has_name()
     }
 }
 
@@ -83,8 +150,8 @@ impl FromStr for Permission {
     type Err = GrantError;
 
     fn from_str(text: &str) -> Result<Self, GrantError> {
-        Self::ALL.into_iter().find(|permission| permission.name() == text).ok_or_else(|| {
-            let known = Self::ALL.map(Self::name).join(", ");
+        Self::each().find(|permission| permission.name() == text).ok_or_else(|| {
+            let known = Self::each().map(Self::name).collect::<Vec<_>>().join(", ");
             GrantError(format!("{text:?} is no permission; there are {known}"))
         })
     }
@@ -95,7 +162,8 @@ impl FromStr for Permission {
 pub struct Grant {
     /// What is allowed.
     pub permission: Permission,
-    /// A valid path.
+    /// A valid path. For a grant by name, the name: `report`, `billing-*` for all names that begin
+    /// like this, or `prod/report` in the namespace `prod`.
     pub path: String,
 }
 
@@ -103,8 +171,12 @@ impl Grant {
     /// Returns a grant, if it is valid.
     ///
     /// Errors: the path is invalid, or the permission concerns the whole cluster and the path is
-    /// not `/`.
+    /// not `/`; a name is invalid.
     pub fn new(permission: Permission, path: &str) -> Result<Self, GrantError> {
+        if permission.has_name() {
+            return Self::by_name(permission, path);
+        }
+
         path::validate(path).map_err(|error| {
             GrantError(format!("{path:?} is no path: {error}; expected one such as / or /billing"))
         })?;
@@ -114,6 +186,58 @@ impl Grant {
             )));
         }
         Ok(Self { permission, path: path.to_owned() })
+    }
+
+    /// Returns a grant by name. `/` stands for a name that was left out, and means all names.
+    fn by_name(permission: Permission, name: &str) -> Result<Self, GrantError> {
+        if permission == Permission::Namespace {
+            namespace::check_name(name)
+                .map_err(|why| GrantError(format!("{why}; write it like namespace:prod")))?;
+            return Ok(Self { permission, path: name.to_owned() });
+        }
+
+        let name = if name == "/" { "*" } else { name };
+        let (space, pattern) = name.split_once('/').map_or((None, name), |(a, b)| (Some(a), b));
+        let key = pattern.strip_suffix('*').unwrap_or(pattern);
+
+        let is_key = !matches!(pattern, "" | "." | "..")
+            && key.len() <= KEY_MAX_BYTES
+            && !key.contains(|letter: char| matches!(letter, '/' | '*') || letter.is_control());
+        if !is_key || space.is_some_and(|space| namespace::check_name(space).is_err()) {
+            return Err(GrantError(format!(
+                "{permission}:{name} can never match; expected a name of at most {KEY_MAX_BYTES} \
+                 bytes, such as {permission}:report, the beginning of names, such as \
+                 {permission}:billing-*, or either in a namespace, such as {permission}:prod/report"
+            )));
+        }
+        Ok(Self { permission, path: name.to_owned() })
+    }
+
+    /// Checks that some request can need this grant. Older releases accepted others, which can
+    /// still be listed and revoked.
+    ///
+    /// Errors: why it can never match, and what to grant instead.
+    pub fn check_can_match(&self) -> Result<(), GrantError> {
+        let never = |why: &str| Err(GrantError(format!("{self} can never match: {why}")));
+        let in_instance = namespace::split_recipe_path(&self.path);
+
+        match (self.permission, in_instance) {
+            (Permission::Call, Some((_, ""))) => Ok(()),
+            (Permission::Call, Some((instance, _))) => never(&format!(
+                "call is for a whole instance, such as call:{RECIPES_ROOT}/{instance}; one lock or \
+                 queue is granted by name, such as lock:report or queue:mails"
+            )),
+            (Permission::Call, None) if !path::is_under(RECIPES_ROOT, &self.path) => {
+                never(&format!(
+                    "instances are below {RECIPES_ROOT}; grant call:{RECIPES_ROOT}/INSTANCE, or by \
+                     name, such as lock:report or namespace:prod"
+                ))
+            }
+            (Permission::Write, _) if path::is_under(&self.path, RECIPES_ROOT) => {
+                never("only recipes write there; grant call, or by name, such as lock:report")
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -156,6 +280,33 @@ mod tests {
         ] {
             let error = wrong.parse::<Grant>().expect_err(wrong);
             assert!(error.to_string().contains(named), "{wrong}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_grant_by_name_reads_as_it_is_written() {
+        let longest = format!("queue:{}", "q".repeat(KEY_MAX_BYTES));
+        for text in ["lock:billing-*", "break:*", "queue:prod/a:b", "namespace:prod", &longest] {
+            assert_eq!(text.parse::<Grant>().map(|grant| grant.to_string()).as_deref(), Ok(text));
+        }
+        assert_eq!("lock".parse::<Grant>(), "lock:*".parse());
+    }
+
+    #[test]
+    fn a_grant_that_can_never_match_is_refused() {
+        let too_long = format!("queue:{}", "q".repeat(KEY_MAX_BYTES + 1));
+        for wrong in ["lock:", "lock:a*b", "lock:/a", "lock:a/b/c", "lock:*/a", &too_long] {
+            let error = wrong.parse::<Grant>().expect_err(wrong);
+            assert!(error.to_string().contains("can never match"), "{wrong}: {error}");
+        }
+        assert!("namespace".parse::<Grant>().is_err());
+
+        let check = |text: &str| text.parse::<Grant>().and_then(|grant| grant.check_can_match());
+        for wrong in ["call:/billing", "call:/quorate/recipes/lock/k/a", "write:/quorate/recipes"] {
+            assert!(check(wrong).is_err(), "{wrong}");
+        }
+        for right in ["call", "call:/quorate", "call:/quorate/recipes/lock", "write:/quorate"] {
+            assert_eq!(check(right), Ok(()), "{right}");
         }
     }
 }

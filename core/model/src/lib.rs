@@ -16,6 +16,7 @@ pub mod error;
 pub mod event;
 pub mod id;
 pub mod limits;
+pub mod namespace;
 pub mod op;
 pub mod path;
 pub mod recipe;

@@ -76,8 +76,9 @@ pub use {command::RecipeOrder, renamed::*};
 pub use {
     state::{
         FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL,
-        FEATURE_LEVEL_LATEST, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_RELEASE_WHEN_FULL,
-        FEATURE_LEVEL_SIGNED_RECIPES, State, StateStats, query::View, snapshot,
+        FEATURE_LEVEL_LATEST, FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING,
+        FEATURE_LEVEL_RELEASE_WHEN_FULL, FEATURE_LEVEL_SIGNED_RECIPES, State, StateStats,
+        query::View, snapshot,
     },
     types::{
         access::AccessOrder,

@@ -33,7 +33,9 @@ pub enum Commands {
     /// Allow an identity or a role to do something, at a path and below it.
     ///
     /// The permissions read, write and call are for a path; members, backup, sessions, recipes,
-    /// access and admin are for the whole cluster.
+    /// access and admin are for the whole cluster. The permissions lock, semaphore, election,
+    /// barrier, queue, counter, group, assignment and break are for a name such as mails, or for
+    /// its beginning, such as 'billing-*'; namespace is for everything in an isolated namespace.
     ///
     /// Example: quorate access grant x509:CN=billing write /billing
     Grant(GrantArgs),
@@ -61,9 +63,9 @@ pub struct GrantArgs {
     /// The identity or role: x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone
     /// or role:NAME.
     identity: String,
-    /// The permission: read, write, call, members, backup, sessions, recipes, access or admin.
+    /// The permission, such as read, write, call, lock, queue, break, namespace or admin.
     permission: Permission,
-    /// The path, for read, write and call.
+    /// The path, for read, write and call; the name, for a permission by name.
     #[arg(default_value = "/")]
     path: String,
 }

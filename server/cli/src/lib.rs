@@ -37,6 +37,7 @@ pub mod files;
 pub mod flags;
 pub mod import;
 pub mod large_files;
+pub mod namespace;
 pub mod output;
 pub mod parent;
 pub mod part;

@@ -82,6 +82,11 @@ fn best_identity(identities: &[Identity]) -> String {
 pub fn explain(identities: &[Identity], missing: Option<&Grant>, path: &str) -> String {
     let client = best_identity(identities);
     match missing {
+        // The shell would expand it.
+        Some(Grant { permission, path }) if path.ends_with('*') => format!(
+            "{client} has no permission {permission} for {path}; ask an administrator for `quorate \
+             access grant {client} {permission} '{path}'`"
+        ),
         Some(Grant { permission, path }) => format!(
             "{client} has no permission {permission} for {path}; ask an administrator for `quorate \
              access grant {client} {permission} {path}`"

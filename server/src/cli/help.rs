@@ -35,7 +35,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Access control and TLS",
-        &["whoami", "acl", "access", "role", "token", "audit", "quota", "cert"],
+        &["whoami", "acl", "access", "role", "token", "audit", "quota", "namespace", "cert"],
     ),
     (
         "Operate a cluster",

@@ -29,7 +29,7 @@ use output::Output;
 
 pub use quorate_cli::{
     Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export,
-    files, flags, import, large_files, output, part, quota, session, txn, watch, zkcli,
+    files, flags, import, large_files, namespace, output, part, quota, session, txn, watch, zkcli,
 };
 pub use quorate_tools::{bench, migrate};
 
@@ -105,6 +105,9 @@ pub enum Commands {
     /// Show and set quotas.
     #[command(subcommand)]
     Quota(quota::Commands),
+    /// Create namespaces that have their own znodes, locks and queues.
+    #[command(subcommand)]
+    Namespace(namespace::Commands),
     /// Run a command under a lock; show or break locks.
     #[command(subcommand)]
     Lock(recipes::lock::Commands),
@@ -219,6 +222,7 @@ pub fn run(cli: Cli) -> Outcome {
         Commands::Token(command) => block_on(access::run_token(&globals, command)),
         Commands::Audit(command) => block_on(audit::run(&globals, command)),
         Commands::Quota(command) => block_on(quota::run(&globals, command)),
+        Commands::Namespace(command) => block_on(namespace::run(&globals, command)),
         Commands::Lock(command) => block_on(recipes::lock::run(&globals, command)),
         Commands::Semaphore(command) => block_on(recipes::semaphore::run(&globals, command)),
         Commands::Elect(command) => block_on(recipes::elect::run(&globals, command)),

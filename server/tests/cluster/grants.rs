@@ -107,6 +107,9 @@ async fn secret(
             others.map(|other| grant(other, "/")).collect()
         }
         GrantKind::Elsewhere if !permission.has_path() => return Ok(None),
+        GrantKind::Elsewhere if permission == Permission::Call => {
+            Ok(vec![Grant::new(permission, "/quorate/recipes/elsewhere")?])
+        }
         GrantKind::Elsewhere => Ok(vec![Grant::new(permission, "/elsewhere")?]),
         GrantKind::Right => Ok(vec![grant(permission, root)?]),
     };

@@ -9,6 +9,7 @@ mod flags_client;
 mod flags_serving;
 mod frames;
 mod grants;
+mod namespaces;
 mod node;
 mod out_of_service;
 mod reads;

@@ -35,6 +35,7 @@ pub use quorate_proto::v1::{
 };
 
 mod access;
+mod namespaces;
 pub use access::{
     CreateTokenReply, Holder, ListAccessReply, TestAccessReply, Token, WhoAmIReply, grant_text,
     identity_text,

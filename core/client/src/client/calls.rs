@@ -20,6 +20,7 @@ use quorate_model::{
     Acl, Answer, ChildEntry, Code, Compare, Create, CreateMode, Identity, ListChildren, Read,
     Reply, Stat, Step, StepReply, Write, Zxid,
     limits::{DELETE_TREE_MAX, MULTI_MAX_STEPS},
+    namespace,
 };
 
 use crate::{
@@ -606,8 +607,10 @@ impl Client {
             .filter(|&(_, c)| c == '/')
             .map(|(at, _)| at)
             .chain([full.len()]);
+        // Only an administrator creates the root of an isolated namespace.
+        let existing = self.namespace().map_or(1, |name| namespace::root(name).len());
         let steps: Vec<Step> = ends
-            .filter(|&end| end > 1)
+            .filter(|&end| end > existing)
             .map(|end| step::create_if_absent(&full[..end], Bytes::new()))
             .collect();
 

@@ -101,7 +101,9 @@ impl Future for RecipeCall {
         if let Some(call) = this.call.take() {
             this.awaited.start_write(Write::Call(*call), this.options)?;
         }
-        Poll::Ready(match ready!(this.awaited.poll_done(context))?.write()? {
+
+        let done = ready!(this.awaited.poll_done(context)).and_then(|done| done.write());
+        Poll::Ready(match done.map_err(|error| this.awaited.client.in_namespace(error))? {
             (Reply::Called(answer), zxid) => {
                 called(answer, &this.about).map(|reply| Called { zxid, reply })
             }
@@ -156,7 +158,8 @@ impl std::future::IntoFuture for QueryCall {
             let call = ReadCall::new(&self.client, Read::Query(self.query), |answer, zxid| {
                 Some((answer, zxid))
             });
-            match call.consistency(self.consistency).timeout(self.timeout).await? {
+            let answered = call.consistency(self.consistency).timeout(self.timeout).await;
+            match answered.map_err(|error| self.client.in_namespace(error))? {
                 (Answer::Queried(answer), zxid) => {
                     called(answer, &about).map(|reply| Called { zxid, reply })
                 }
@@ -194,7 +197,7 @@ impl Client {
     /// nothing was changed.
     pub fn call(&self, instance: &str, method: &str, args: impl Into<Bytes>) -> RecipeCall {
         let call = Call {
-            instance: instance.into(),
+            instance: self.full_instance(instance),
             method: method.into(),
             args: args.into(),
             ..Call::default()
@@ -214,7 +217,11 @@ impl Client {
     ///
     /// Errors: as [`Client::call`].
     pub fn query(&self, instance: &str, method: &str, args: impl Into<Bytes>) -> QueryCall {
-        let query = Query { instance: instance.into(), method: method.into(), args: args.into() };
+        let query = Query {
+            instance: self.full_instance(instance),
+            method: method.into(),
+            args: args.into(),
+        };
         QueryCall {
             client: self.clone(),
             query,

@@ -4,12 +4,15 @@
 //! `quorate://h1[:port],h2,h3/namespace?timeout=10s`, or `unix:/path/to/admin.sock` for the socket
 //! in a node's data directory, or `quorates://h1,h2/namespace?ca=ca.crt&cert=me.crt&key=me.key` for
 //! TLS (any of `ca`, `cert`, `key`, `server_name` means TLS, also with the plain scheme).
-//! `token=qt_...` authenticates the client. Names are resolved at each connect, so a host that
+//! `token=qt_...` authenticates the client, and `namespace=prod` selects an isolated namespace.
+//! Names are resolved at each connect, so a host that
 //! moved is found again. The order is random, so that a thousand clients don't all begin with the
 //! first host. The first round through all hosts is immediate, because a failed node must cost
 //! little time. Then each round waits longer, 50 ms to 2 s, half of it at random.
 //!
 //! Not here: sockets, name resolution, clocks. Randomness comes from a seed that the caller gives.
+
+use quorate_model::namespace::{check_name, root};
 
 use crate::types::{
     error::{Error, Result},
@@ -72,7 +75,8 @@ const LEARNT_MAX: usize = 16;
 pub struct Target {
     /// `host:port`, at least one, in the order given.
     pub hosts: Vec<String>,
-    /// Prefix of every path: `/` for none. A convenience, not a security boundary.
+    /// Prefix of every path: `/` for none. In an isolated namespace, it begins with the root of
+    /// that.
     pub namespace: String,
     /// Session timeout in ms, if the string has one.
     pub timeout_ms: Option<u32>,
@@ -102,6 +106,9 @@ impl Target {
             if path.is_empty() {
                 return Err(wrong("a Unix socket has the form unix:/path/to/admin.sock".into()));
             }
+            if query.split('&').any(|pair| pair.starts_with("namespace=")) {
+                return Err(wrong("a Unix socket has no namespace; connect to a port".into()));
+            }
             // A socket leads to one node, and its path has slashes, so there is no list of hosts
             // and no namespace.
             return Ok(Self {
@@ -117,6 +124,7 @@ impl Target {
         quorate_model::path::validate(namespace)
             .map_err(|error| wrong(format!("the namespace: {error}")))?;
 
+        let mut namespace = namespace.to_owned();
         let mut timeout_ms = None;
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             match pair.split_once('=') {
@@ -128,6 +136,10 @@ impl Target {
                         ))
                     })?);
                 }
+                Some(("namespace", name)) => {
+                    check_name(name).map_err(wrong)?;
+                    namespace = format!("{}{}", root(name), path.trim_end_matches('/'));
+                }
                 // Not part of the target: see [`token_of`].
                 Some((TOKEN, token)) if !token.is_empty() => {}
                 Some(("ca", file)) => tls = Some(tls.unwrap_or_default().ca_file(file)),
@@ -138,8 +150,8 @@ impl Target {
                 }
                 _ => {
                     return Err(wrong(format!(
-                        "\"{pair}\" is not known; there are timeout=10s, token, and for TLS ca, \
-                         cert, key and server_name"
+                        "\"{pair}\" is not known; there are timeout=10s, namespace, token, and for \
+                         TLS ca, cert, key and server_name"
                     )));
                 }
             }
@@ -150,7 +162,7 @@ impl Target {
         let hosts = hosts.map_err(|host| {
             wrong(format!("\"{host}\" is not a host; expected name, name:port or [ipv6]:port"))
         })?;
-        Ok(Self { hosts, namespace: namespace.into(), timeout_ms, tls })
+        Ok(Self { hosts, namespace, timeout_ms, tls })
     }
 }
 

@@ -1,14 +1,18 @@
 //! [`Namespace`]: a prefix that is added to every path on the way out and removed on the way in.
 //!
-//! It lets many programs share one cluster as if each of them owned `/`. It is a convenience of the
-//! client, not a security boundary: ACLs are that.
+//! It lets many programs share one cluster as if each of them owned `/`. A plain prefix applies to
+//! znodes only. If the prefix is in an isolated namespace, such as `/quorate/namespaces/prod`, the
+//! names of recipe instances are mapped too: `lock` becomes `lock@prod`, also in paths. The mapping
+//! is a convenience of the client, not a security boundary: grants and ACLs are that.
 //!
 //! Not here: validation of paths.
 
-use quorate_model::{Answer, Compare, Read, Reply, Step, StepReply, Write, path::is_under};
+use quorate_model::{
+    Answer, Compare, Read, Reply, Step, StepReply, Write, namespace, path::is_under,
+};
 
 /// The root of all instances; the same for every namespace.
-pub const RECIPES_ROOT: &str = "/quorate/recipes";
+pub const RECIPES_ROOT: &str = namespace::RECIPES_ROOT;
 
 /// A prefix; empty for none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,11 +24,38 @@ impl Namespace {
         Self(if path == "/" { String::new() } else { path.into() })
     }
 
-    /// Returns the path as the cluster knows it. Recipes are in the same place for all namespaces,
-    /// since instances have names, not paths.
+    /// The name of the isolated namespace that the prefix is in.
+    pub(crate) fn isolated(&self) -> Option<&str> {
+        namespace::of_znode(&self.0)
+    }
+
+    /// The prefix, if there is one that doesn't apply to recipes.
+    pub(crate) fn plain_prefix(&self) -> Option<&str> {
+        Some(self.0.as_str()).filter(|prefix| !prefix.is_empty() && self.isolated().is_none())
+    }
+
+    /// Returns the name of an instance as the cluster knows it.
+    pub(crate) fn full_instance(&self, instance: &str) -> String {
+        match self.isolated() {
+            Some(name) => namespace::instance_in(name, instance),
+            None => instance.into(),
+        }
+    }
+
+    /// Returns the name of an instance as the program knows it; `None` if it stays the same.
+    pub(crate) fn short_instance<'a>(&self, full: &'a str) -> Option<&'a str> {
+        let (instance, name) = full.rsplit_once(namespace::SEPARATOR)?;
+        (Some(name) == self.isolated()).then_some(instance)
+    }
+
+    /// Returns the path as the cluster knows it. Recipes are not below the prefix, since instances
+    /// have names, not paths.
     pub(crate) fn full(&self, path: &str) -> String {
+        if let Some((instance, rest)) = namespace::split_recipe_path(path) {
+            return format!("{RECIPES_ROOT}/{}{rest}", self.full_instance(instance));
+        }
         match path {
-            _ if is_under(path, RECIPES_ROOT) => path.into(),
+            RECIPES_ROOT => path.into(),
             "/" if !self.0.is_empty() => self.0.clone(),
             _ => format!("{}{path}", self.0),
         }
@@ -37,6 +68,9 @@ impl Namespace {
     /// Returns the path as the program knows it; `None` if it is outside of the namespace, or stays
     /// the same.
     pub(crate) fn short(&self, path: &str) -> Option<String> {
+        if let Some((instance, rest)) = namespace::split_recipe_path(path) {
+            return Some(format!("{RECIPES_ROOT}/{}{rest}", self.short_instance(instance)?));
+        }
         if self.0.is_empty() || !is_under(path, &self.0) {
             return None;
         }
@@ -76,7 +110,7 @@ impl Namespace {
                 self.enter_steps(then);
                 self.enter_steps(or_else);
             }
-            // Instances have names, not paths.
+            // The name of an instance is mapped when the call is made.
             Write::CloseSession | Write::Call(_) | Write::Cancel { .. } | Write::Acknowledge(_) => {
             }
         }
@@ -186,6 +220,22 @@ mod tests {
             (none.full("/"), none.full("/a"), none.short("/a")),
             ("/".into(), "/a".into(), None)
         );
+    }
+
+    #[test]
+    fn an_isolated_namespace_has_instances_of_its_own() {
+        let space = Namespace::new("/quorate/namespaces/prod/app");
+        assert_eq!((space.isolated(), space.plain_prefix()), (Some("prod"), None));
+        assert_eq!(space.full_instance("lock"), "lock@prod");
+        assert_eq!(space.short_instance("lock@staging"), None);
+
+        for (short, full) in [
+            ("/a", "/quorate/namespaces/prod/app/a"),
+            ("/quorate/recipes/lock/k/a@b", "/quorate/recipes/lock@prod/k/a@b"),
+        ] {
+            assert_eq!(space.full(short), full);
+            assert_eq!(space.short(full).as_deref(), Some(short));
+        }
     }
 
     #[test]

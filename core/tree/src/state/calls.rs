@@ -21,6 +21,7 @@ mod commands;
 mod execution;
 mod hooks;
 mod large_hooks;
+mod namespaces;
 mod queries;
 
 use std::sync::Arc;
@@ -134,6 +135,7 @@ impl State {
         if full && (may_park || self.meta.feature_level < FEATURE_LEVEL_RELEASE_WHEN_FULL) {
             return Err(Code::LimitExceeded);
         }
+        self.check_namespace_quota(call)?;
 
         self.run_pending(&call.instance, context, applied);
         // A hook that just failed may have suspended the instance.

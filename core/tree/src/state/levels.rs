@@ -10,11 +10,11 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use quorate_model::{Compare, Step, Write};
+use quorate_model::{Compare, Step, Write, access::Grant, namespace};
 
 use crate::{
     state::{
-        FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_PLANNING,
+        FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING,
         FEATURE_LEVEL_SIGNED_RECIPES,
     },
     types::{
@@ -94,6 +94,11 @@ fn of_compare(compare: &Compare) -> u32 {
 
 fn of_recipe_command(order: &RecipeCommand) -> u32 {
     match order {
+        RecipeCommand::Activate { instance, plugin: _, config: _, new: _ }
+            if instance.contains(namespace::SEPARATOR) =>
+        {
+            FEATURE_LEVEL_NAMES
+        }
         RecipeCommand::PutPlugin {
             plugin: _,
             author: _,
@@ -120,19 +125,28 @@ fn of_recipe_command(order: &RecipeCommand) -> u32 {
         }
         | RecipeCommand::Trust { keys: _ } => FEATURE_LEVEL_SIGNED_RECIPES,
         RecipeCommand::Propose { instance: _, args: _ } => FEATURE_LEVEL_PLANNING,
+        RecipeCommand::CreateNamespace { name: _ } | RecipeCommand::RemoveNamespace { name: _ } => {
+            FEATURE_LEVEL_NAMES
+        }
     }
 }
 
 fn of_access_change(order: &AccessOrder) -> u32 {
     match order {
+        AccessOrder::Grant { to: _, grants }
+        | AccessOrder::Revoke { from: _, grants }
+        | AccessOrder::CreateRole { role: _, grants }
+        | AccessOrder::CreateToken { token: _, hash: _, grants, expires_ms: _, note: _ } => {
+            grants.iter().map(of_grant).max().unwrap_or(FEATURE_LEVEL_GRANTS)
+        }
         AccessOrder::Require(_)
-        | AccessOrder::Grant { to: _, grants: _ }
-        | AccessOrder::Revoke { from: _, grants: _ }
-        | AccessOrder::CreateRole { role: _, grants: _ }
         | AccessOrder::RemoveRole { role: _ }
         | AccessOrder::Give { role: _, to: _ }
         | AccessOrder::Take { role: _, from: _ }
-        | AccessOrder::CreateToken { token: _, hash: _, grants: _, expires_ms: _, note: _ }
         | AccessOrder::RevokeToken { token: _ } => FEATURE_LEVEL_GRANTS,
     }
+}
+
+fn of_grant(grant: &Grant) -> u32 {
+    if grant.permission.has_name() { FEATURE_LEVEL_NAMES } else { FEATURE_LEVEL_GRANTS }
 }

@@ -61,8 +61,11 @@ pub const FEATURE_LEVEL_GRANTS: u32 = 5;
 /// znode.
 pub const FEATURE_LEVEL_BOUNDED_HOOKS: u32 = 6;
 
+/// From this level on, the log may contain grants by name, and create isolated namespaces.
+pub const FEATURE_LEVEL_NAMES: u32 = 7;
+
 /// The highest feature level that this build supports.
-pub const FEATURE_LEVEL_LATEST: u32 = FEATURE_LEVEL_BOUNDED_HOOKS;
+pub const FEATURE_LEVEL_LATEST: u32 = FEATURE_LEVEL_NAMES;
 
 /// The basic facts of the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

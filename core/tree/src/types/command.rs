@@ -261,6 +261,18 @@ pub enum RecipeCommand {
         /// The planner's result, or a piece of it.
         args: Bytes,
     },
+    /// Creates the root of an isolated namespace, unless it exists; only from
+    /// [`crate::FEATURE_LEVEL_NAMES`] on. Its instances are activated like all others.
+    CreateNamespace {
+        /// The namespace's name.
+        name: String,
+    },
+    /// Removes some znodes of an isolated namespace. It is repeated until the root is gone, which
+    /// is the last one.
+    RemoveNamespace {
+        /// The namespace's name.
+        name: String,
+    },
 }
 
 /// Deprecated: the name of [`RecipeCommand`] in 0.1.0. A type alias would warn, but would break

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::effects::Child;
 
 /// All instances have their roots below this; ordinary writes there are refused (rules.md 20).
-pub const RECIPES_ROOT: &str = "/quorate/recipes";
+pub const RECIPES_ROOT: &str = quorate_model::namespace::RECIPES_ROOT;
 
 /// The data of a recipe's znode begin with this if a guard on it also needs another znode of the
 /// instance. The path of that znode follows, from the instance's root (rules.md 20).

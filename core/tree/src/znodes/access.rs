@@ -11,8 +11,8 @@
 //! also names the entry that created the token ([`Token::identity`]), so a revoked token stays
 //! revoked when a new one gets its name.
 //!
-//! A clone is O(1). Not here: changes (`access/changes.rs`), and the cache of callers' permissions
-//! (`access/callers.rs`).
+//! A clone is O(1). Not here: changes (`access/changes.rs`), the cache of callers' permissions
+//! (`access/callers.rs`), and which names a request is about (`access/names.rs`).
 
 // `core::net` only parses addresses. `std::net` is banned in this crate because it can also open
 // sockets.
@@ -25,9 +25,9 @@ use std::{
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    Identity, Read, Step, Write, Zxid,
+    Identity, Query, Read, Step, Write, Zxid,
     access::{Grant, Permission},
-    path,
+    namespace, path,
 };
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -42,12 +42,14 @@ use crate::{
 
 mod callers;
 mod changes;
+pub(crate) mod names;
 #[cfg(test)]
 mod tests;
 
 pub use crate::types::access::{AccessOrder, NAME_MAX_BYTES};
 pub(crate) use callers::{Callers, Rights};
 pub use changes::{GRANTS_MAX, NOTE_MAX_BYTES, TOKENS_MAX};
+pub use names::{grant_for_read, grants_for_call};
 
 /// The scheme under which roles hold grants.
 pub const ROLE: &str = "role";
@@ -58,16 +60,19 @@ pub const TOKEN: &str = "token";
 /// Up to this many paths, checking each one is faster than looking up every ancestor.
 const FEW_PATHS: usize = 8;
 
+/// No grant names a longer beginning of a key than this, in bytes.
+const KEY_MAX_BYTES: usize = 200;
+
 /// Length of the hash prefix by which tokens are indexed, in bytes.
 const FINGERPRINT_BYTES: usize = 8;
 
 /// A set of permissions, one bit each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Permissions(u16);
+struct Permissions(u32);
 
 impl Permissions {
-    fn bit(permission: Permission) -> u16 {
-        1 << permission as u16
+    fn bit(permission: Permission) -> u32 {
+        1 << permission as u32
     }
 
     fn has(self, permission: Permission) -> bool {
@@ -75,13 +80,14 @@ impl Permissions {
     }
 
     fn each(self) -> impl Iterator<Item = Permission> {
-        Permission::ALL.into_iter().filter(move |permission| self.0 & Self::bit(*permission) != 0)
+        Permission::each().filter(move |permission| self.0 & Self::bit(*permission) != 0)
     }
 }
 
 /// The grants and roles of one identity or role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
+    /// By path, or by name. Only paths begin with a slash.
     grants: BTreeMap<Arc<str>, Permissions>,
     roles: BTreeSet<Arc<str>>,
 }
@@ -99,7 +105,67 @@ impl Holding {
         self.roles.iter().map(|role| &**role)
     }
 
+    /// Whether it has a permission at a path, or for a name, by any kind of grant.
     fn allows(&self, permission: Permission, path: &str) -> bool {
+        match permission {
+            Permission::Namespace => {
+                self.has_exactly(permission, path) || self.has_at(Permission::Admin, "/")
+            }
+            _ if permission.has_name() => {
+                self.has_for_name(permission, path)
+                    || self.allows(Permission::Call, &instance_root_of(permission, path))
+            }
+            _ => self.has_at(permission, path) || self.has_by_name(permission, path),
+        }
+    }
+
+    /// Whether a grant by name allows reading, writing or calling at a path.
+    fn has_by_name(&self, permission: Permission, path: &str) -> bool {
+        let space = namespace::of_znode(path).or_else(|| namespace::of_recipe_znode(path));
+        let has_namespace = |space| self.has_exactly(Permission::Namespace, space);
+        let has_name = |needed: Grant| self.has_for_name(needed.permission, &needed.path);
+
+        match permission {
+            Permission::Read => {
+                space.is_some_and(has_namespace) || grant_for_read(path).is_some_and(has_name)
+            }
+            _ => permission.has_path() && space.is_some_and(has_namespace),
+        }
+    }
+
+    fn has_exactly(&self, permission: Permission, name: &str) -> bool {
+        self.grants.get(name).is_some_and(|found| found.has(permission))
+    }
+
+    /// Whether it has a grant for this name, or for a beginning of it within its namespace.
+    fn has_for_name(&self, permission: Permission, name: &str) -> bool {
+        let key_begins = name.find('/').map_or(0, |slash| slash + 1);
+        if self.grants.len() <= FEW_PATHS {
+            let matches = |pattern: &str| match pattern.strip_suffix('*') {
+                Some(beginning) => beginning.len() >= key_begins && name.starts_with(beginning),
+                None => pattern == name,
+            };
+            return self.grants.iter().any(|(pattern, found)| {
+                found.0 & Permissions::bit(permission) != 0 && matches(pattern)
+            });
+        }
+
+        let ends = key_begins..=name.len().min(key_begins + KEY_MAX_BYTES);
+        let mut beginnings = ends.filter_map(|end| name.get(..end));
+        self.has_exactly(permission, name)
+            || beginnings.any(|beginning| self.has_exactly(permission, &format!("{beginning}*")))
+    }
+
+    /// Whether it has a grant for any name of a recipe in a namespace, or outside of namespaces.
+    fn has_any_name(&self, permission: Permission, space: Option<&str>) -> bool {
+        let bits = Permissions::bit(permission) | Permissions::bit(Permission::Break);
+        self.grants.iter().any(|(name, found)| {
+            found.0 & bits != 0 && name.split_once('/').map(|(space, _)| space) == space
+        })
+    }
+
+    /// Whether it has a grant at a path or above it.
+    fn has_at(&self, permission: Permission, path: &str) -> bool {
         if self.grants.len() <= FEW_PATHS {
             return self
                 .grants
@@ -113,6 +179,31 @@ impl Holding {
     fn count(&self) -> usize {
         self.grants.values().map(|found| found.0.count_ones() as usize).sum()
     }
+}
+
+/// Returns the root of the instance in which a permission by name is used; for `break`, that of the
+/// locks.
+fn instance_root_of(permission: Permission, name: &str) -> String {
+    let recipe = if permission == Permission::Break { Permission::Lock } else { permission };
+    match name.split_once('/') {
+        Some((space, _)) => path::join(RECIPES_ROOT, &namespace::instance_in(space, recipe.name())),
+        None => path::join(RECIPES_ROOT, recipe.name()),
+    }
+}
+
+/// Whether these holdings together have grants by name for all that a call is about.
+fn have_names_of_call(
+    holdings: &[impl AsRef<Holding>],
+    instance: &str,
+    method: &str,
+    args: &[u8],
+) -> bool {
+    let is_held = |needed: &Grant| {
+        let has = |holding: &Holding| holding.has_for_name(needed.permission, &needed.path);
+        holdings.iter().any(|holding| has(holding.as_ref()))
+    };
+    let needed = grants_for_call(instance, method, args);
+    !needed.is_empty() && needed.iter().all(is_held)
 }
 
 /// A secret that authenticates a client.
@@ -253,7 +344,27 @@ impl Access {
     /// Whether a client with these identities has a permission at a path. While grants are not
     /// required, only administration needs one.
     pub fn allows(&self, identities: &[Identity], permission: Permission, path: &str) -> bool {
-        !self.0.required && permission.has_path() || self.grants(identities, permission, path)
+        !self.0.required && !permission.is_administrative()
+            || self.grants(identities, permission, path)
+    }
+
+    /// Whether a client with these identities may make a query, by a grant for the instance or by
+    /// name.
+    pub(crate) fn allows_query(&self, identities: &[Identity], query: &Query) -> bool {
+        let Query { instance, method, args } = query;
+        self.allows(identities, Permission::Call, &path::join(RECIPES_ROOT, instance))
+            || have_names_of_call(&self.holdings(identities), instance, method, args)
+    }
+
+    /// Whether a client with these identities may make any call of an instance.
+    pub(crate) fn allows_some_call(&self, identities: &[Identity], instance: &str) -> bool {
+        let (_, space) = namespace::split_instance(instance);
+        let has_any_name = |permission| {
+            let holdings = self.holdings(identities);
+            holdings.iter().any(|holding| holding.has_any_name(permission, space))
+        };
+        self.allows(identities, Permission::Call, &path::join(RECIPES_ROOT, instance))
+            || names::permission_of(instance).is_some_and(has_any_name)
     }
 
     /// Whether these identities have a grant for this, even where none is required.
@@ -300,6 +411,17 @@ impl Access {
         let need =
             needs.iter().find(|need| !self.allows(identities, need.permission, &need.path))?;
         Some(Grant { permission: need.permission, path: need.path.to_string() })
+    }
+
+    /// Returns the grant to recommend for a missing one: by name where that is enough, because the
+    /// path of a lease changes with each holder, and a whole instance is more than was asked for.
+    pub fn advise(&self, identities: &[Identity], missing: &Grant, by_name: Vec<Grant>) -> Grant {
+        let for_read =
+            grant_for_read(&missing.path).filter(|_| missing.permission == Permission::Read);
+        let mut narrower = by_name
+            .into_iter()
+            .filter(|needed| !self.grants(identities, needed.permission, &needed.path));
+        narrower.next().or(for_read).unwrap_or_else(|| missing.clone())
     }
 
     /// Whether an identity is left that may manage grants. Tokens that expire don't count.

@@ -320,6 +320,15 @@ impl<'a> Edit<'a> {
     ///
     /// Errors: as [`Edit::create_for_recipe`].
     pub(crate) fn create_for_server(&mut self, path: &str, data: &[u8]) -> Result<(), Code> {
+        self.create_unchecked(path, data, Acl::read_only())
+    }
+
+    /// As [`Edit::create_for_server`], for an empty znode that every client may change.
+    pub(crate) fn create_for_clients(&mut self, path: &str) -> Result<(), Code> {
+        self.create_unchecked(path, &[], Acl::open())
+    }
+
+    fn create_unchecked(&mut self, path: &str, data: &[u8], acl: Vec<Acl>) -> Result<(), Code> {
         let parent_path = parent_by_slash(path)?;
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         let parent_acl = Arc::clone(&parent.acl);
@@ -330,7 +339,7 @@ impl<'a> Edit<'a> {
         if matches!(parent_kind, Kind::Ephemeral(_)) {
             return Err(Code::NoChildrenForEphemerals);
         }
-        let acl = self.tree.acls.intern(Acl::read_only());
+        let acl = self.tree.acls.intern(acl);
         self.place(path.into(), Some(data), acl, Kind::Persistent, parent_path, parent_acl)
             .map(|_| ())
     }
@@ -584,8 +593,13 @@ impl<'a> Edit<'a> {
 
     /// Removes a whole subtree, without any checks and without a limit.
     pub(crate) fn remove_tree(&mut self, path: &str) {
+        self.remove_part_of_tree(path, usize::MAX);
+    }
+
+    /// Removes at most `limit` znodes of a subtree, the deepest first, without any checks.
+    pub(crate) fn remove_part_of_tree(&mut self, path: &str, limit: usize) {
         let Some(top) = self.tree.get(path).map(|node| Arc::clone(&node.path)) else { return };
-        for path in self.tree.deepest_first(&top, usize::MAX) {
+        for path in self.tree.deepest_first(&top, limit) {
             if let Some(node) = self.tree.get(&path).cloned() {
                 self.remove(&node);
             }

@@ -8,12 +8,16 @@
 //! Soft limits (`count`, `bytes`) only warn; hard ones refuse growth beyond them. Nested quotas all
 //! count. Nothing at or below `/zookeeper` can have a quota, and neither can `/`.
 //!
+//! The quota of an isolated namespace's root also counts the znodes of its recipe instances.
+//!
 //! Source: ZooKeeper StatsTrack.java (text), server/ZooKeeperServer.java `checkQuota` (when it is
 //! checked).
 
 use std::sync::Arc;
 
-use quorate_model::path;
+use quorate_model::{namespace, path};
+
+use crate::znodes::access::names;
 
 /// The root of the quota znodes.
 pub(crate) const QUOTA_ROOT: &str = "/zookeeper/quota";
@@ -101,6 +105,19 @@ pub(crate) fn limits_node(path: &str) -> String {
 /// `path` and its ancestors without the root, from the deepest.
 pub(crate) fn with_ancestors(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| path::parent_of(path)).filter(|path| *path != "/")
+}
+
+/// Returns the root of the namespace whose quota counts a znode of one of its instances.
+pub(crate) fn counting_namespace(path: &str) -> Option<String> {
+    namespace::of_recipe_znode(path).map(namespace::root)
+}
+
+/// The same, if that quota also refuses single changes of the znode. It doesn't for the standard
+/// recipes: they create znodes to hand out work and to pass on locks, which must continue in a full
+/// namespace. Their calls that add something are refused as a whole.
+pub(crate) fn refusing_namespace(path: &str) -> Option<String> {
+    let (instance, _) = namespace::split_recipe_path(path)?;
+    counting_namespace(path).filter(|_| names::permission_of(instance).is_none())
 }
 
 #[cfg(test)]

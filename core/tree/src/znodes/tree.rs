@@ -22,7 +22,7 @@ use std::{
 };
 
 use imbl::{OrdMap, OrdSet, shared_ptr::DefaultSharedPtr};
-use quorate_model::{Acl, SessionId, Zxid, path};
+use quorate_model::{Acl, SessionId, Zxid, namespace, path};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
@@ -176,6 +176,7 @@ impl Tree {
         !self.quotas.is_empty()
             && !path::is_under(path, "/zookeeper")
             && quota::with_ancestors(path)
+                .chain(quota::refusing_namespace(path).as_deref())
                 .any(|limited| self.quota(limited).is_some_and(|quota| quota.refuses(count, bytes)))
     }
 
@@ -447,7 +448,8 @@ impl Tree {
             let before = size(old);
             let after = size(new);
 
-            for above in quota::with_ancestors(path) {
+            let namespace = quota::counting_namespace(path);
+            for above in quota::with_ancestors(path).chain(namespace.as_deref()) {
                 if let Some(quota) = self
                     .quotas
                     .get_mut(above)
@@ -486,7 +488,16 @@ impl Tree {
     fn usage(&self, path: &str) -> (i64, i64) {
         #[cfg(test)]
         crate::types::work_test::step();
+
+        let is_counted = |instance: &&Arc<str>| {
+            quota::counting_namespace(instance).is_some_and(|root| root == path)
+        };
+        let instances = namespace::of_znode(path).and(self.children(namespace::RECIPES_ROOT));
+        let of_instances =
+            instances.into_iter().flatten().filter(is_counted).flat_map(|root| self.walk(root));
+
         self.walk(path)
+            .chain(of_instances)
             .fold((0, 0), |(count, bytes), node| (count + 1, bytes + node.data_len() as i64))
     }
 

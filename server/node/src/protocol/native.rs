@@ -24,13 +24,16 @@ use quorate_common::{
     counters::Proto,
     error::RequestError,
 };
-use quorate_model::{Answer, Code, Event, EventKind, Reply, SessionId, Xid, Zxid, limits};
+use quorate_model::{
+    Answer, Code, Event, EventKind, Reply, SessionId, Write, Xid, Zxid, limits, namespace,
+};
 use quorate_proto::{
     convert::{self, Body, Completed, Op, Refused, Replied},
     direct::{self, Frequent, FrequentOp, Requested},
     frame, v1,
 };
 use quorate_raft as raft;
+use quorate_tree::access::needs_of_write;
 use quorate_tree::{access::TOKEN, watch::event_path};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -314,6 +317,7 @@ impl Native {
         let mut requests = Requests {
             reads: services.reads.batch(connection, now),
             writes: writes::Batch::new(connection, services.registry.proposer(), frame.acked, now),
+            knows_namespaces: connection.client != CLIENT_WITHOUT_NAMESPACES,
         };
         let added = requests.add_all(connection, first_requests, frame.requests);
         // The requests before an invalid one are carried out.
@@ -374,6 +378,28 @@ impl Native {
 struct Requests<'a> {
     reads: reads::Batch<'a>,
     writes: writes::Batch<'a>,
+    knows_namespaces: bool,
+}
+
+/// The name in the `Hello` of the released clients that know no isolated namespaces.
+const CLIENT_WITHOUT_NAMESPACES: &str = "quorate-rust/0.1.0";
+
+/// Refuses a write to an isolated namespace. A client that doesn't know them would protect it with
+/// the locks outside of the namespace, and so be a second holder.
+///
+/// Errors: `Unimplemented`, after which such a client doesn't connect again.
+#[cold]
+fn check_outside_of_namespaces(write: &Write) -> Result<(), RequestError> {
+    let needs = needs_of_write(write);
+    let Some(name) = needs.iter().find_map(|need| namespace::of_znode(&need.path)) else {
+        return Ok(());
+    };
+
+    let detail = format!(
+        "{name} is an isolated namespace, and this client is too old to use its locks and queues; \
+         upgrade the client, and connect with ?namespace={name}"
+    );
+    Err(RequestError::new(Code::Unimplemented, detail))
 }
 
 impl Requests<'_> {
@@ -416,6 +442,9 @@ impl Requests<'_> {
                 Ok(())
             }
             Op::Write { seq, write } => {
+                if !self.knows_namespaces {
+                    check_outside_of_namespaces(&write)?;
+                }
                 self.reads.flush();
                 self.writes.add(xid, seq, &write)
             }

@@ -27,7 +27,9 @@ use quorate_common::{
     error::RequestError,
     traces::{self, Contexts},
 };
-use quorate_model::{Code, Identity, NodeId, Refusal, SessionId, Write, Zxid, limits};
+use quorate_model::{
+    Code, Identity, NodeId, Refusal, SessionId, Write, Zxid, access::Grant, limits,
+};
 use quorate_tree::{
     Access, Body, Command, Subject, Verdict,
     access::{self, Need},
@@ -355,13 +357,27 @@ impl Connection {
     /// Returns why a request was refused: a missing grant, or else an ACL. Also writes the refusal
     /// to the audit log.
     pub fn refused(&self, op: Op, needs: &[Need<'_>], granted: &Access, zxid: Zxid) -> String {
+        self.refused_call(op, needs, Vec::new(), granted, zxid)
+    }
+
+    /// As [`Connection::refused`], for a request that these grants by name would allow as well.
+    pub(crate) fn refused_call(
+        &self,
+        op: Op,
+        needs: &[Need<'_>],
+        by_name: Vec<Grant>,
+        granted: &Access,
+        zxid: Zxid,
+    ) -> String {
         let identities = self.identities.read().named.clone();
         let missing = granted.missing(&identities, needs);
         let path =
             missing.as_ref().map(|grant| &*grant.path).or(needs.first().map(|need| &*need.path));
         let path = path.unwrap_or("/");
         self.audit(audit::Event::Denied, op.label(), path, Some(Code::NoAuth), zxid);
-        explain(&identities, missing.as_ref(), path)
+
+        let advised = missing.as_ref().map(|missing| granted.advise(&identities, missing, by_name));
+        explain(&identities, advised.as_ref(), path)
     }
 
     /// Adds an authenticated identity; it applies to all requests from now on.
@@ -583,7 +599,13 @@ impl Connection {
 
         let needs = access::needs_of_write(&write);
         if code == Some(Code::NoAuth) {
-            return self.refused(pending.op, &needs, granted, zxid);
+            let by_name = match &write {
+                Write::Call(call) => {
+                    access::grants_for_call(&call.instance, &call.method, &call.args)
+                }
+                _ => Vec::new(),
+            };
+            return self.refused_call(pending.op, &needs, by_name, granted, zxid);
         }
         let path = needs.first().map_or("", |need| &need.path);
         self.audit(audit::Event::Write, pending.op.label(), path, code, zxid);

@@ -20,7 +20,10 @@ use quorate_common::{
     error::RequestError,
 };
 use quorate_model::{Answer, Code, Query, Read, Refusal, Zxid};
-use quorate_tree::{Access, View, access::needs_of_read};
+use quorate_tree::{
+    Access, View,
+    access::{grants_for_call, needs_of_read},
+};
 use smallvec::SmallVec;
 use tokio::{sync::mpsc, time::Instant};
 
@@ -477,7 +480,11 @@ fn answer(
 
     let detail = match code {
         Some(Code::NoAuth) => {
-            connection.refused(Op::from(read), &needs_of_read(read), access, zxid)
+            let by_name = match read {
+                Read::Query(query) => grants_for_call(&query.instance, &query.method, &query.args),
+                _ => Vec::new(),
+            };
+            connection.refused_call(Op::from(read), &needs_of_read(read), by_name, access, zxid)
         }
         _ => String::new(),
     };

@@ -15,6 +15,7 @@ use quorate_cli::{
     output::Output,
 };
 use quorate_client::admin::{Admin, Instance, MIGRATING, Migration, Plugin};
+use quorate_model::namespace::split_instance;
 use quorate_model::{PluginId, limits::PLUGIN_MAX_BYTES};
 use quorate_node::recipes::standard::STANDARD;
 use serde_json::{Value, json};
@@ -131,7 +132,7 @@ pub enum InstanceCommands {
         /// Name of the new instance.
         instance: String,
         /// Name of the other instance.
-        #[arg(long, value_name = "INSTANCE")]
+        #[arg(long, visible_alias = "like", value_name = "INSTANCE")]
         of: String,
         /// File with the configuration; - reads standard input.
         #[arg(long, value_name = "FILE")]
@@ -182,7 +183,10 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 .map(|found| &found.plugin);
             let plugin = match component {
                 Some(prefix) => by_prefix(&listed.plugins, &prefix)?,
-                None => by_name(&listed.plugins, &instance, current.map(String::as_str))?,
+                None => {
+                    let (recipe, _) = split_instance(&instance);
+                    by_name(&listed.plugins, recipe, current.map(String::as_str))?
+                }
             };
 
             let begun = admin.activate(&instance, plugin, config).await?;
@@ -237,9 +241,10 @@ async fn list(admin: &Admin, output: Output, components: bool) -> Outcome {
         .map(|instance| instance.name.as_str())
         .collect();
     if let [first, ..] = others[..] {
+        let (recipe, _) = split_instance(first);
         output.remark(&format!(
             "this version has other components for {}; they are not replaced \
-             automatically: `quorate recipe install --standard {first}`, then `quorate \
+             automatically: `quorate recipe install --standard {recipe}`, then `quorate \
              recipe activate {first}`",
             others.join(", ")
         ));

@@ -113,6 +113,11 @@ async fn no_command_stops_nodes_of_05db317() -> Result<()> {
 
         let refused = error_of(&cluster, dir.path(), "recipe install --standard lock")?;
         ensure!(refused.contains("node 2 runs an older release"), "{refused}");
+
+        for line in ["namespace create prod", "token create by-name --grant lock:a"] {
+            let refused = error_of(&cluster, dir.path(), line)?;
+            ensure!(refused.contains("no isolated namespaces and no grants by name"), "{refused}");
+        }
     }
 
     let check = String::from_utf8(run(&cluster, dir.path(), "check")?.stdout)?;
@@ -137,6 +142,30 @@ async fn a_silent_leader_is_replaced_whichever_nodes_run_05db317() -> Result<()>
     cluster.restart_killed()?;
     write_while_leader_is_silent(&cluster, dir.path(), 2).await?;
     cluster.check_alive()
+}
+
+#[tokio::test]
+#[ignore = "needs ../shared/released"]
+async fn a_client_of_05db317_is_refused_in_an_isolated_namespace() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let old = unpack("05db317", dir.path())?;
+    let cluster = Cluster::start_with(Path::new(NEW), dir.path(), 1, &[None], TIMEOUT, &[]).await?;
+    succeed(&cluster, dir.path(), "namespace create prod").await?;
+
+    for (suffix, reason) in [
+        ("?namespace=prod", "\"namespace=prod\" is not known"),
+        ("/quorate/namespaces/prod", "this client is too old"),
+    ] {
+        let endpoints = format!("{}{suffix}", cluster.target());
+        let output =
+            Command::new(&old).args(["--endpoints", &endpoints, "create", "/a"]).output()?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(!output.status.success() && error.contains(reason), "{suffix}: {error}");
+    }
+
+    let client = Client::connect(&format!("{}?namespace=prod", cluster.target())).await?;
+    ensure!(client.exists("/a").await?.is_none(), "the old client has written");
+    Ok(())
 }
 
 /// Lets a node lead, stops it, and writes through the next one.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_model::{Code, Failure, PluginId, limits, path};
+use quorate_model::{Code, Failure, PluginId, limits, namespace, path};
 use sha2::{Digest as _, Sha256};
 
 use super::{ApplyContext, PROPOSE, queries::status_name};
@@ -12,7 +12,7 @@ use crate::{
         port::Recipes,
         recipe_state::{InstanceFacts, Plugin, Status, Upload},
     },
-    state::{FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES, State},
+    state::{FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES, State},
     types::{
         applied::Applied,
         command::RecipeCommand,
@@ -102,6 +102,8 @@ impl State {
             RecipeCommand::Propose { instance, args } => {
                 self.propose(instance, args, context, applied)
             }
+            RecipeCommand::CreateNamespace { name } => self.create_namespace(name, context),
+            RecipeCommand::RemoveNamespace { name } => self.remove_namespace(name, context),
             RecipeCommand::SetEpoch { epoch } => {
                 if *epoch <= self.recipe_state.epoch_set() {
                     return Err(failed(
@@ -538,7 +540,14 @@ impl State {
         context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
-        if !valid_name(name) {
+        let own_name = match namespace::split_instance(name) {
+            (own_name, Some(space)) if self.meta.feature_level >= FEATURE_LEVEL_NAMES => {
+                namespace::check_name(space).map_err(|why| failed(Code::BadArguments, why))?;
+                own_name
+            }
+            _ => name,
+        };
+        if !valid_name(own_name) || name.len() > limits::INSTANCE_NAME_MAX_BYTES {
             let limit = limits::INSTANCE_NAME_MAX_BYTES;
             return Err(failed(
                 Code::BadArguments,

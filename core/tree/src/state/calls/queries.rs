@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_model::{
-    CallAnswer, Code, Identity, Notice, PluginId, Query, Refusal, SessionId, access::Permission,
-    limits, path,
+    CallAnswer, Code, Identity, Notice, PluginId, Query, Refusal, SessionId, limits, path,
 };
 
 use super::execution::{answer_of, principal};
@@ -21,7 +20,7 @@ use crate::{
     types::{
         applied::Subject,
         effects::CallerView,
-        recipe::{Export, FAULTS_MAX, NodeFault, RECIPES_ROOT},
+        recipe::{Export, FAULTS_MAX, NodeFault},
         trust::{self},
     },
     znodes::edit::Changed,
@@ -86,7 +85,7 @@ impl State {
     /// Whether a client may receive messages from an instance. Answers of parked calls and notices
     /// come long after the call, so its permissions may have changed.
     pub fn may_receive_from(&self, identities: &[Identity], instance: &str) -> bool {
-        self.access.allows(identities, Permission::Call, &path::join(RECIPES_ROOT, instance))
+        self.access.allows_some_call(identities, instance)
     }
 
     /// Whether a client may receive the answer of a session's parked call.
@@ -238,11 +237,7 @@ impl View {
         query: &Query,
     ) -> Result<Result<CallAnswer, Refusal>, NodeFault> {
         let refuse = |code: Code| Ok(Err(code.into()));
-        if !self.access.allows(
-            &subject.identities,
-            Permission::Call,
-            &path::join(RECIPES_ROOT, &query.instance),
-        ) {
+        if !self.access.allows_query(&subject.identities, query) {
             return refuse(Code::NoAuth);
         }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_model::{Code, Identity, Refusal, Write, access::Permission};
 
-use super::{Access, Holding, TOKEN, needs_of_write, only_path};
+use super::{Access, Holding, TOKEN, have_names_of_call, needs_of_write, only_path};
 
 /// Number of cached callers; a power of two.
 const SLOTS: usize = 256;
@@ -35,7 +35,15 @@ impl Rights {
         if let Some(path) = only_path(write) {
             return if allows(Permission::Write, path) { Ok(()) } else { Err(Code::NoAuth.into()) };
         }
+
+        let is_granted_by_name = || match write {
+            Write::Call(call) => {
+                have_names_of_call(holdings, &call.instance, &call.method, &call.args)
+            }
+            _ => false,
+        };
         match needs_of_write(write).iter().find(|need| !allows(need.permission, &need.path)) {
+            Some(_) if is_granted_by_name() => Ok(()),
             Some(need) => Err(Refusal { code: Code::NoAuth, step: need.step }),
             None => Ok(()),
         }

@@ -255,6 +255,14 @@ fn grants_of(grants: &[v1::Grant]) -> Result<Vec<Grant>, RequestError> {
     grants.iter().map(grant_of).collect()
 }
 
+/// As [`grants_of`], for grants that are added. One that can never match is refused.
+fn new_grants_of(grants: &[v1::Grant]) -> Result<Vec<Grant>, RequestError> {
+    let grants = grants_of(grants)?;
+    let checked = grants.iter().try_for_each(Grant::check_can_match);
+    checked.map_err(|error| RequestError::new(Code::BadArguments, error.to_string()))?;
+    Ok(grants)
+}
+
 fn grant_message(grant: Grant) -> v1::Grant {
     v1::Grant { permission: grant.permission.name().into(), path: grant.path }
 }
@@ -291,7 +299,7 @@ fn change_of(
             (AccessOrder::Require(required), format!("mode {mode}"))
         }
         Change::Grant(holder) => {
-            let grants = grants_of(&holder.grants)?;
+            let grants = new_grants_of(&holder.grants)?;
             let to = identity_of(holder.identity)?;
             let text = format!(
                 "grant {} {}",
@@ -311,7 +319,7 @@ fn change_of(
             (AccessOrder::Revoke { from, grants }, text)
         }
         Change::CreateRole(role) => {
-            let grants = grants_of(&role.grants)?;
+            let grants = new_grants_of(&role.grants)?;
             let text = format!("create role {} {}", role.name, text_of(&grants));
             (AccessOrder::CreateRole { role: role.name, grants }, text)
         }
@@ -425,7 +433,7 @@ impl v1::access_server::Access for AccessService {
         };
 
         let view = view(&*self.active()?).await.map_err(status)?;
-        let required = view.access().is_required() || !grant.permission.has_path();
+        let required = view.access().is_required() || grant.permission.is_administrative();
         Ok(Response::new(v1::TestAccessReply {
             granted: view.access().grants(&identities, grant.permission, &grant.path),
             grants_required: required,
@@ -491,7 +499,7 @@ impl v1::access_server::Access for AccessService {
         let secret = format!("qt_{}", URL_SAFE_NO_PAD.encode(bytes));
         let hash = Sha256::digest(&secret).into();
 
-        let grants = grants_of(&grants).map_err(status)?;
+        let grants = new_grants_of(&grants).map_err(status)?;
         let expires_ms =
             (valid_ms > 0).then(|| self.context.seams().clock.wall_ms().saturating_add(valid_ms));
         let text = format!("create token {token}");

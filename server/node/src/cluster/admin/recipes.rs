@@ -17,7 +17,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
 use quorate_common::error::RequestError;
-use quorate_model::{Code, Failure, NodeId, PluginId, limits::PLUGIN_CHUNK_MAX_BYTES};
+use quorate_model::{Code, Failure, NodeId, PluginId, limits::PLUGIN_CHUNK_MAX_BYTES, namespace};
 use quorate_proto::v1;
 use quorate_tree::{
     Body, FEATURE_LEVEL_SIGNED_RECIPES, OriginReply, RecipeCommand, State, View, recipe,
@@ -27,7 +27,10 @@ use sha2::{Digest as _, Sha256};
 use tokio::{task::spawn_blocking, time::Instant};
 use tonic::{Request, Response, Status};
 
-use super::service::{about, status};
+use super::{
+    namespaces,
+    service::{about, status},
+};
 use crate::{
     cluster::{membership::levels, wire},
     node::{Active, NodeContext},
@@ -211,7 +214,7 @@ async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Re
 }
 
 /// Returns a view of everything that was acknowledged before.
-async fn view(active: &Active) -> Result<Arc<View>, RequestError> {
+pub(super) async fn view(active: &Active) -> Result<Arc<View>, RequestError> {
     let deadline = Instant::now() + COMMAND_DEADLINE;
     active.reader.barrier(deadline).await?;
     active.reader.view(deadline).await
@@ -262,7 +265,8 @@ fn shipped(info: &recipe::InstanceInfo, view: &View) -> Option<[u8; 32]> {
     static HASHES: LazyLock<Vec<[u8; 32]>> =
         LazyLock::new(|| STANDARD.iter().map(|(_, bytes)| Sha256::digest(bytes).into()).collect());
 
-    let position = STANDARD.iter().position(|(name, _)| *name == info.name)?;
+    let (own_name, _) = namespace::split_instance(&info.name);
+    let position = STANDARD.iter().position(|(name, _)| *name == own_name)?;
     let has = view.plugin(info.facts.plugin?)?.author;
     let ours = HASHES[position];
     (has != ours).then_some(ours)
@@ -458,6 +462,24 @@ impl v1::recipes_server::Recipes for RecipeService {
 
     async fn list(&self, request: Request<v1::ListRecipesRequest>) -> Answer<v1::ListRecipesReply> {
         list(&self.context, &request.into_inner().instance).await.map(Response::new).map_err(status)
+    }
+
+    async fn create_namespace(
+        &self,
+        request: Request<v1::NamespaceRequest>,
+    ) -> Answer<v1::NamespaceReply> {
+        let name = request.into_inner().name;
+        let instances = namespaces::create(&*self.active()?, &name).await.map_err(status)?;
+        Ok(about(v1::NamespaceReply { instances }, format!("namespace {name}")))
+    }
+
+    async fn remove_namespace(
+        &self,
+        request: Request<v1::NamespaceRequest>,
+    ) -> Answer<v1::NamespaceReply> {
+        let name = request.into_inner().name;
+        let instances = namespaces::remove(&*self.active()?, &name).await.map_err(status)?;
+        Ok(about(v1::NamespaceReply { instances }, format!("namespace {name}")))
     }
 }
 
