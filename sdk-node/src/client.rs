@@ -12,6 +12,7 @@ use crate::{
     lease::Lease,
     options::{ChildrenOptions, ConnectOptions, CreateOptions, Step, WatchOptions},
     results::{IntoJs, ResultQueue},
+    service::Service,
     values::CallError,
 };
 
@@ -188,6 +189,21 @@ impl Client {
     #[napi(catch_unwind)]
     pub fn table(&self, queue: &ResultQueue, args: String) -> u32 {
         queue.deliver(self.0.table(&args))
+    }
+
+    /// Starts a loop by its name.
+    #[napi(catch_unwind)]
+    pub fn serve(&self, name: String, args: String) -> Either<Service, CallError> {
+        match self.0.serve(&name, &args) {
+            Ok(service) => Either::A(Service(service)),
+            Err(failure) => Either::B(failure.into()),
+        }
+    }
+
+    /// Returns the warning about a plain path in the connection string, once.
+    #[napi(catch_unwind)]
+    pub fn take_namespace_warning(&self) -> Option<String> {
+        self.0.take_namespace_warning()
     }
 
     /// Follows a stream of JSON.

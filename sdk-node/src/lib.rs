@@ -4,7 +4,7 @@
 //! - `results.rs`: how results reach JavaScript's thread, and how calls are cancelled.
 //! - `client.rs`: the client with its operations, and watches.
 //! - `lease.rs`: what a session holds. `table.rs`: who owns which partition. `flags.rs`: feature
-//!   flags.
+//!   flags. `service.rs`: the loops of long-running services.
 //! - `options.rs` and `values.rs`: options, and results with errors.
 //!
 //! Not here: promises, checks of arguments and everything else that JavaScript expresses better
@@ -17,6 +17,7 @@ pub mod flags;
 pub mod lease;
 pub mod options;
 pub mod results;
+pub mod service;
 pub mod table;
 pub mod values;
 

@@ -11,6 +11,7 @@ use crate::{
     flags::Flags,
     leases::Lease,
     options::{ConnectOptions, CreateOptions, Step, create_options, steps},
+    services::Service,
     streams::Documents,
     values::{Data, IntoPython},
 };
@@ -196,6 +197,14 @@ impl Client {
 
     fn table(&self, py: Python<'_>, args: &str) -> PyResult<Call> {
         start(py, || self.0.table(args))
+    }
+
+    fn serve(&self, py: Python<'_>, name: &str, args: &str) -> PyResult<Service> {
+        self.0.serve(name, args).map(Service).map_err(|failure| exception(py, failure))
+    }
+
+    fn take_namespace_warning(&self) -> Option<String> {
+        self.0.take_namespace_warning()
     }
 
     fn observe(&self, py: Python<'_>, name: &str, args: &str) -> PyResult<Documents> {

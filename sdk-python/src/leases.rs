@@ -78,7 +78,7 @@ impl Lease {
 
 /// An item of a queue that this session is processing.
 #[pyclass(frozen, module = "quorate._native")]
-pub(crate) struct Job(binding::Job);
+pub(crate) struct Job(pub(crate) binding::Job);
 
 impl IntoPython for Vec<binding::Job> {
     fn into_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {

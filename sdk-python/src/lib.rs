@@ -17,6 +17,7 @@ mod flags;
 mod leases;
 mod mailbox;
 mod options;
+mod services;
 mod streams;
 mod tables;
 mod values;
@@ -30,6 +31,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<leases::Job>()?;
     module.add_class::<leases::Lease>()?;
     module.add_class::<mailbox::Mailbox>()?;
+    module.add_class::<services::Service>()?;
     module.add_class::<streams::Changes>()?;
     module.add_class::<streams::Documents>()?;
     module.add_class::<tables::Table>()?;

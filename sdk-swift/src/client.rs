@@ -8,6 +8,7 @@ use crate::{
     Cancellation, cancellable,
     error::Result,
     lease::{NativeJob, NativeLease},
+    service::NativeService,
     stream::{NativeChanges, NativeItems},
     table::NativeTable,
     uncancellable,
@@ -221,6 +222,16 @@ impl NativeClient {
         cancellation: Arc<Cancellation>,
     ) -> Result<Arc<NativeTable>> {
         Ok(Arc::new(NativeTable(cancellable(&cancellation, self.0.table(&args)).await?)))
+    }
+
+    /// Starts a loop by its name.
+    pub fn serve(&self, name: String, args: String) -> Result<Arc<NativeService>> {
+        Ok(Arc::new(NativeService(self.0.serve(&name, &args)?)))
+    }
+
+    /// Returns the warning about a plain path in the connection string, once.
+    pub fn take_namespace_warning(&self) -> Option<String> {
+        self.0.take_namespace_warning()
     }
 
     /// Follows a stream by its name.

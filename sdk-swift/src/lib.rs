@@ -18,6 +18,7 @@ pub mod client;
 pub mod error;
 pub mod flags;
 pub mod lease;
+pub mod service;
 pub mod stream;
 pub mod table;
 pub mod values;

@@ -44,6 +44,11 @@ impl<T: Send + 'static> Call<T> {
         Self(ready(result).boxed())
     }
 
+    /// Returns the operation, for the binding's own use.
+    pub(crate) fn into_future(self) -> BoxFuture<'static, Result<T>> {
+        self.0
+    }
+
     /// Lets the operation run to its end even if the call is cancelled.
     pub(crate) fn detached(self) -> Self {
         let task = runtime().spawn(self.0);

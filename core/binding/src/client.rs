@@ -310,6 +310,12 @@ impl Client {
         self.connection().map_or("Forked", |core| state_name(core.state()))
     }
 
+    /// Returns a warning if the connection string has a plain path, which recipes ignore; only the
+    /// first time. An SDK asks when its user first names a recipe.
+    pub fn take_namespace_warning(&self) -> Option<String> {
+        self.connection().ok()?.take_namespace_warning()
+    }
+
     /// The session's id; 0 without a session.
     pub fn session(&self) -> u64 {
         self.connection().ok().and_then(|core| core.session_id()).map_or(0, |id| id.0)

@@ -34,6 +34,8 @@ struct JobState {
     priority: u64,
     attempts: u64,
     settled: watch::Sender<bool>,
+    /// Why the loop that runs it has cancelled its function.
+    revoked: watch::Sender<Option<String>>,
 }
 
 impl JobState {
@@ -54,12 +56,25 @@ impl Job {
             attempts: job.attempts(),
             job: RwLock::new(Some(job)),
             settled: watch::Sender::new(false),
+            revoked: watch::Sender::new(None),
         };
         Self(ProcessBound::new(Arc::new(state)))
     }
 
     fn state(&self) -> Result<&Arc<JobState>> {
         self.0.get()
+    }
+
+    /// Returns another owner of the same job.
+    pub(crate) fn share(&self) -> Self {
+        Self(self.0.clone())
+    }
+
+    /// Lets it appear lost, because its function has to end. It can still be settled.
+    pub(crate) fn revoke(&self, reason: &str) {
+        if let Ok(state) = self.state() {
+            state.revoked.send_replace(Some(reason.into()));
+        }
     }
 
     fn with_job<T>(&self, read: impl FnOnce(&queue::Job) -> T) -> Option<T> {
@@ -94,7 +109,8 @@ impl Job {
 
     /// Whether the item is still this session's, by the clock.
     pub fn is_held(&self) -> bool {
-        self.with_job(|job| !job.is_lost()).unwrap_or(false)
+        let is_revoked = self.state().is_ok_and(|state| state.revoked.borrow().is_some());
+        !is_revoked && self.with_job(|job| !job.is_lost()).unwrap_or(false)
     }
 
     /// How long the item is certainly this session's, in ms.
@@ -108,10 +124,12 @@ impl Job {
             return Call::finished(Ok(None));
         };
         let mut settled = state.settled.subscribe();
+        let mut revoked = state.revoked.subscribe();
         Call::start(async move {
             tokio::select! {
                 biased;
                 Some(loss) = ended => Ok(Some(loss.to_string())),
+                Ok(reason) = revoked.wait_for(Option::is_some) => Ok(reason.clone()),
                 _ = settled.wait_for(|&settled| settled) => Ok(None),
             }
         })
@@ -189,29 +207,28 @@ impl Job {
     /// `cancelled`, or `failed` for `reason`, which is plain text. Returns why it was lost, if it
     /// was. Cancelling the call doesn't stop it.
     pub fn finish(&self, outcome: &str, reason: String) -> Call<Option<String>> {
-        let state = self.state().cloned();
         let outcome = match outcome {
-            "done" => Ok(Outcome::Done),
-            "failed" => Ok(Outcome::Failed(reason)),
-            "cancelled" => Ok(Outcome::Cancelled),
-            other => Err(Failure::argument(
-                "outcome",
-                &format!("{other:?} is not done, failed or cancelled"),
-            )),
+            "done" => Outcome::Done,
+            "failed" => Outcome::Failed(reason),
+            "cancelled" => Outcome::Cancelled,
+            other => {
+                let detail = format!("{other:?} is not done, failed or cancelled");
+                return Call::finished(Err(Failure::argument("outcome", &detail)));
+            }
         };
 
-        let call = Call::start(async move {
-            let outcome = outcome?;
-            let Some(job) = state?.take().await else { return Ok(None) };
-            match job.finish(outcome).await {
-                Ok(()) => Ok(None),
-                Err(error) if error.code() == Code::StaleFence => {
-                    Ok(Some(error.detail().to_owned()))
-                }
-                Err(error) if error.code() == Code::SessionExpired => Ok(Some(error.to_string())),
-                Err(error) => Err(error.into()),
-            }
-        });
-        call.detached()
+        let job = self.share();
+        Call::start(async move { job.settle(outcome).await }).detached()
+    }
+
+    /// Does the work of [`Job::finish`].
+    pub(crate) async fn settle(&self, outcome: Outcome) -> Result<Option<String>> {
+        let Some(job) = self.state()?.take().await else { return Ok(None) };
+        match job.finish(outcome).await {
+            Ok(()) => Ok(None),
+            Err(error) if error.code() == Code::StaleFence => Ok(Some(error.detail().to_owned())),
+            Err(error) if error.code() == Code::SessionExpired => Ok(Some(error.to_string())),
+            Err(error) => Err(error.into()),
+        }
     }
 }

@@ -25,6 +25,8 @@ enum Grant {
     Guard(Guard),
     /// A member of an assignment, which gets orders.
     Member(Box<Membership>),
+    /// A leadership that belongs to a loop, which releases it.
+    Lent(Arc<Guard>),
 }
 
 struct LeaseState {
@@ -36,6 +38,9 @@ struct LeaseState {
     session: u64,
     rejoined: bool,
     released: watch::Sender<bool>,
+    is_lent: bool,
+    /// Why the loop that has lent it has cancelled its function.
+    revoked: watch::Sender<Option<String>>,
 }
 
 type Borrowed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -50,12 +55,46 @@ impl Lease {
         Self::of(Grant::Member(Box::new(member)), rejoined)
     }
 
+    /// Lends the leadership of a loop to one call of its function.
+    pub(crate) fn of_loop(guard: Arc<Guard>) -> Self {
+        Self::of(Grant::Lent(guard), false)
+    }
+
+    /// Ends the loan when the function has ended.
+    pub(crate) async fn return_to_loop(&self) {
+        let Ok(state) = self.state() else { return };
+        state.released.send_replace(true);
+        state.grant.write().await.take();
+    }
+
+    /// Returns another owner of the same lease.
+    pub(crate) fn share(&self) -> Self {
+        Self(self.0.clone())
+    }
+
+    /// Lets it appear lost, because its function has to end.
+    pub(crate) fn revoke(&self, reason: &str) {
+        if let Ok(state) = self.state() {
+            state.revoked.send_replace(Some(reason.into()));
+        }
+    }
+
+    /// Returns the state of a lease that its user may release or keep.
+    fn own_state(&self) -> Result<Arc<LeaseState>> {
+        let state = self.state()?;
+        if state.is_lent {
+            return Err(Failure::argument("lease", "belongs to `run`; stop that to resign"));
+        }
+        Ok(Arc::clone(state))
+    }
+
     fn of(grant: Grant, rejoined: bool) -> Self {
         let guard = grant.guard();
         let token = guard.token().0;
         let paths = guard.paths().to_vec();
         let session = guard.session().0;
         let holder = guard.holder().to_owned();
+        let is_lent = matches!(grant, Grant::Lent(_));
         let grant = RwLock::new(Some(grant));
         let released = watch::Sender::new(false);
         Self(ProcessBound::new(Arc::new(LeaseState {
@@ -66,6 +105,8 @@ impl Lease {
             session,
             rejoined,
             released,
+            is_lent,
+            revoked: watch::Sender::new(None),
         })))
     }
 
@@ -113,7 +154,8 @@ impl Lease {
     /// Whether it is still held. This asks the clock, so it is right even before the loss was
     /// reported.
     pub fn is_held(&self) -> bool {
-        self.with_guard(|guard| !guard.is_lost()).unwrap_or(false)
+        let is_revoked = self.state().is_ok_and(|state| state.revoked.borrow().is_some());
+        !is_revoked && self.with_guard(|guard| !guard.is_lost()).unwrap_or(false)
     }
 
     /// How long it is certainly held without any further contact to the cluster, in ms.
@@ -127,9 +169,11 @@ impl Lease {
             return Call::finished(Ok(None));
         };
         let mut released = state.released.subscribe();
+        let mut revoked = state.revoked.subscribe();
         Call::start(async move {
             tokio::select! {
                 biased;
+                Ok(reason) = revoked.wait_for(Option::is_some) => Ok(reason.clone()),
                 _ = released.wait_for(|&released| released) => Ok(None),
                 loss = ended => Ok(loss.map(|loss| loss.to_string())),
             }
@@ -155,10 +199,11 @@ impl Lease {
         Call::start(async move {
             let state = state?;
             let grant = state.grant.read().await;
-            let Grant::Guard(guard) = grant.as_ref().ok_or_else(Failure::released)? else {
+            let grant = grant.as_ref().ok_or_else(Failure::released)?;
+            if matches!(grant, Grant::Member(_)) {
                 return Err(Failure::argument("lease", "is the membership of an assignment"));
-            };
-            request(guard).await?;
+            }
+            request(grant.guard()).await?;
             Ok("null".into())
         })
     }
@@ -200,7 +245,7 @@ impl Lease {
 
     /// Releases it and waits until the cluster has done so. The second time this does nothing.
     pub fn release(&self) -> Call<()> {
-        let state = self.state().cloned();
+        let state = self.own_state();
         Call::start(async move {
             let state = state?;
             state.released.send_replace(true);
@@ -208,7 +253,7 @@ impl Lease {
             match grant {
                 Some(Grant::Guard(guard)) => Ok(guard.release().await?),
                 Some(Grant::Member(member)) => Ok(member.leave().await?),
-                None => Ok(()),
+                Some(Grant::Lent(_)) | None => Ok(()),
             }
         })
     }
@@ -216,7 +261,7 @@ impl Lease {
     /// Leaves it with the session: it is released when the session ends, and not when this object
     /// is dropped.
     pub fn keep(&self) -> Call<()> {
-        let state = self.state().cloned();
+        let state = self.own_state();
         Call::start(async move {
             let state = state?;
             state.released.send_replace(true);
@@ -224,6 +269,7 @@ impl Lease {
             match grant.ok_or_else(Failure::released)? {
                 Grant::Guard(guard) => guard.keep(),
                 Grant::Member(member) => member.keep(),
+                Grant::Lent(_) => {}
             }
             Ok(())
         })
@@ -234,6 +280,7 @@ impl Grant {
     fn guard(&self) -> &Guard {
         match self {
             Self::Guard(guard) => guard,
+            Self::Lent(guard) => guard,
             Self::Member(member) => member.guard(),
         }
     }
@@ -241,7 +288,7 @@ impl Grant {
     fn member(&self) -> Result<&Membership> {
         match self {
             Self::Member(member) => Ok(member),
-            Self::Guard(_) => {
+            Self::Guard(_) | Self::Lent(_) => {
                 Err(Failure::argument("lease", "isn't the membership of an assignment"))
             }
         }

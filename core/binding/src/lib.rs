@@ -12,6 +12,7 @@
 //!   everything else by name, with JSON for arguments and results. [`REQUESTS`], [`LEASES`],
 //!   [`LEASE_REQUESTS`] and [`STREAMS`] list the names; each SDK tests that its users can reach all
 //!   of them. A new recipe needs no change in the native parts of the SDKs.
+//! - [`Client::serve`] starts a loop of a long-running service, whose functions the SDK runs.
 //! - [`Flags`] are the feature flags and settings of an app, also without a network.
 //! - [`Table`] answers at once who owns a partition, and [`Lease::orders`] returns what a member
 //!   has to do with its own.
@@ -30,6 +31,7 @@ mod lease;
 mod options;
 mod process;
 mod requests;
+mod service;
 mod stream;
 mod values;
 
@@ -42,5 +44,6 @@ pub use lease::Lease;
 pub use options::{ChildrenOptions, ConnectOptions, CreateOptions, TlsOptions, WatchOptions};
 pub use process::{ProcessBound, runtime};
 pub use requests::{LEASE_REQUESTS, LEASES, REQUESTS, STREAMS};
+pub use service::{SERVICES, Service};
 pub use stream::Batches;
 pub use values::{Change, ErrorCode, Failure, Node, Result, Stat, Step, StepResult, error_codes};

@@ -68,6 +68,13 @@ impl<T> ProcessBound<T> {
     }
 }
 
+/// In a forked child, the copy is as unusable as the original.
+impl<T: Clone> Clone for ProcessBound<T> {
+    fn clone(&self) -> Self {
+        Self { value: self.get().ok().cloned(), pid: self.pid }
+    }
+}
+
 impl<T> Drop for ProcessBound<T> {
     fn drop(&mut self) {
         if self.pid != std::process::id() {

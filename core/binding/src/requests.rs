@@ -37,7 +37,7 @@ mod args;
 mod assignment;
 
 pub(crate) use args::Args;
-pub(crate) use assignment::assignment;
+pub(crate) use assignment::{assignment, joining};
 
 /// A handler of one request: takes the arguments, returns JSON.
 type Handler = for<'a> fn(&'a Connection, &'a Args) -> BoxFuture<'a, Result<String>>;
@@ -80,7 +80,7 @@ fn semaphore(client: &CoreClient, args: &Args) -> Result<Semaphore> {
     ))
 }
 
-fn election(client: &CoreClient, args: &Args) -> Result<Election> {
+pub(crate) fn election(client: &CoreClient, args: &Args) -> Result<Election> {
     let election = with_instance(client.election(args.text("key")?), args, Election::on)?;
     Ok(with_options!(
         election, args,
@@ -96,7 +96,7 @@ fn barrier(client: &CoreClient, args: &Args) -> Result<Barrier> {
     Ok(with_options!(barrier, args, "timeout_ms" duration timeout))
 }
 
-fn queue(client: &CoreClient, args: &Args) -> Result<queue::Queue> {
+pub(crate) fn queue(client: &CoreClient, args: &Args) -> Result<queue::Queue> {
     let queue = with_instance(client.queue(args.text("key")?), args, queue::Queue::on)?;
     let queue = with_options!(
         queue, args,
@@ -380,7 +380,7 @@ fn missing(name: &'static str) -> impl FnOnce() -> Failure {
     move || Failure::argument(name, "is missing")
 }
 
-fn unknown(name: &str, expected: &[&str]) -> Failure {
+pub(crate) fn unknown(name: &str, expected: &[&str]) -> Failure {
     Failure::argument(
         "name",
         &format!("{name:?} is unknown; expected one of {}", expected.join(", ")),

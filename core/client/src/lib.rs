@@ -108,7 +108,7 @@
 //! Feature flags and settings that follow the cluster and work offline are in [`flags`].
 //!
 //! Locks, elections, queues and other recipes are in [`recipes`]. [`Client::call`] calls any other
-//! recipe.
+//! recipe. [`service`] has the loops that a long-running service needs around them.
 //!
 //! Not here: what recipes do, which is the cluster's, and the server.
 
@@ -118,6 +118,7 @@ pub mod flags;
 #[cfg(feature = "machine")]
 pub mod machine;
 pub mod recipes;
+pub mod service;
 pub mod transport;
 
 mod client;

@@ -143,6 +143,15 @@ requests! { NAMES, TABLE,
     "admin.remove_instance" => request!(|client, args| {
         instance(&admin(client, args)?.remove_instance(&args.text("instance")?).await?)
     }),
+    "admin.namespaces" => request!(|client, args| {
+        admin(client, args)?.namespaces().await?.into_keys().collect::<Vec<_>>()
+    }),
+    "admin.create_namespace" => request!(|client, args| {
+        admin(client, args)?.create_namespace(&args.text("name")?).await.map(drop)?
+    }),
+    "admin.remove_namespace" => request!(|client, args| {
+        admin(client, args)?.remove_namespace(&args.text("name")?).await.map(drop)?
+    }),
 }
 pub(super) const ADMIN_NAMES: &[&str] = NAMES;
 pub(super) const ADMIN_REQUESTS: &[(&str, Handler)] = TABLE;

@@ -42,11 +42,11 @@ impl Args {
         value.ok_or_else(|| Failure::argument(name, "is missing"))
     }
 
-    pub(super) fn optional_text(&self, name: &str) -> Result<Option<String>> {
+    pub(crate) fn optional_text(&self, name: &str) -> Result<Option<String>> {
         self.optional(name, "text")
     }
 
-    pub(super) fn text(&self, name: &str) -> Result<String> {
+    pub(crate) fn text(&self, name: &str) -> Result<String> {
         Self::required(name, self.optional_text(name)?)
     }
 
@@ -55,7 +55,7 @@ impl Args {
     }
 
     /// A number from 0. Ids come as text, as they are in results.
-    pub(super) fn optional_number(&self, name: &str) -> Result<Option<u64>> {
+    pub(crate) fn optional_number(&self, name: &str) -> Result<Option<u64>> {
         if let Ok(Some(text)) = self.optional_text(name)
             && let Ok(number) = text.parse()
         {
@@ -64,7 +64,7 @@ impl Args {
         self.optional(name, "a whole number from 0")
     }
 
-    pub(super) fn number(&self, name: &str) -> Result<u64> {
+    pub(crate) fn number(&self, name: &str) -> Result<u64> {
         Self::required(name, self.optional_number(name)?)
     }
 
@@ -80,7 +80,7 @@ impl Args {
         Ok(self.optional(name, "true or false")?.unwrap_or(false))
     }
 
-    pub(super) fn duration(&self, name: &str) -> Result<Option<Duration>> {
+    pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>> {
         Ok(self.optional_number(name)?.map(Duration::from_millis))
     }
 

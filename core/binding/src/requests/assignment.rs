@@ -91,7 +91,7 @@ fn group_settings(args: &Args) -> Result<GroupSettings> {
 }
 
 /// The member that `join` is asked for.
-pub(super) fn joining(client: &CoreClient, args: &Args) -> Result<Joining> {
+pub(crate) fn joining(client: &CoreClient, args: &Args) -> Result<Joining> {
     let joining = assignment(client, args)?.member(args.text("id")?);
     let mut joining = with_options!(
         joining, args,

@@ -3,6 +3,8 @@
 //! A leader leads as long as its session is open and it does not resign. Its guard has the fencing
 //! token. Not here: time limits for leaders.
 
+mod leading;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +30,8 @@ pub struct Election {
     data: Option<Payload>,
     priority: u64,
     timeout: Option<Duration>,
+    /// How often [`Election::run`] calls its function; `None`: once for each leadership.
+    period: Option<Duration>,
 }
 
 /// The leader of an election.
@@ -101,7 +105,7 @@ impl Client {
     /// The election of this key.
     pub fn election(&self, key: impl Into<String>) -> Election {
         let instance = Instance::new(self, "election");
-        Election { instance, key: key.into(), id: None, data: None, priority: 0, timeout: None }
+        Election { instance, key: key.into(), id: None, data: None, priority: 0, timeout: None, period: None }
     }
 }
 

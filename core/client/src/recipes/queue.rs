@@ -9,6 +9,7 @@
 
 mod delivery;
 mod job;
+mod worker;
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,6 +27,7 @@ use crate::{
 };
 use job::TakenItem;
 pub use job::{Job, Outcome};
+pub use worker::CONCURRENCY_MAX;
 
 /// Greatest priority.
 pub const PRIORITY_MAX: u64 = 999;

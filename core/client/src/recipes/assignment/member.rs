@@ -7,6 +7,8 @@
 //!
 //! Not here: the work itself.
 
+pub(super) mod consumer;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Mutex,

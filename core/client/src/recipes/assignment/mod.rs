@@ -39,7 +39,7 @@ use crate::{
     types::error::{Error, Result},
 };
 
-pub use member::{Joining, Membership, Order, OrderKind};
+pub use member::{Joining, Membership, Order, OrderKind, consumer::ActivePartition};
 /// What planners work with: the stored layout, problems and plans.
 pub use quorate_planner as planner;
 pub use settings::{GroupSettings, Offset, PlanRecord, ResourceInfo, ResourceSettings};

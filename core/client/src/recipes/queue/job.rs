@@ -103,6 +103,10 @@ impl Job {
         self.on_drop = OnDrop::Fail("dropped".into());
     }
 
+    pub(super) fn give_back_on_drop(&mut self) {
+        self.on_drop = OnDrop::GiveBack;
+    }
+
     /// The item's id.
     pub fn id(&self) -> &str {
         &self.item.id
