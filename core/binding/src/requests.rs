@@ -274,6 +274,12 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
     "queue.revive" => request!(|client, args| {
         queue(client, args)?.revive(&args.text("id")?).await?
     }),
+    "queue.revive_all" => request!(|client, args| queue(client, args)?.revive_all().await?),
+    "queue.peek" => request!(|client, args| {
+        let max = args.optional_number("max")?.unwrap_or(10);
+        queue(client, args)?.peek_as::<JsonText>(usize::try_from(max).unwrap_or(usize::MAX)).await?
+    }),
+    "queue.purge" => request!(|client, args| queue(client, args)?.purge().await?),
     "queue.discard" => request!(|client, args| {
         queue(client, args)?.discard(&args.text("id")?).await?
     }),
@@ -371,6 +377,8 @@ pub const LEASE_REQUESTS: &[&str] = &[
     "assignment.confirm",
     "assignment.fence",
     "assignment.owned",
+    "assignment.report_load",
+    "assignment.drain_own",
 ];
 
 /// The names that [`Client::observe`] takes.
@@ -489,6 +497,8 @@ impl Client {
                         ready(owned.map(|owned| to_json(&owned))).boxed()
                     })
                 }
+                "assignment.report_load" => assignment::report_load(lease, &args)?,
+                "assignment.drain_own" => assignment::drain_own(lease),
                 _ => return Err(unknown(name, LEASE_REQUESTS)),
             })
         };

@@ -7,6 +7,7 @@
 
 use crate::cost;
 use crate::counts::Aim;
+use crate::delegated;
 use crate::effort::{Bounds, Effort};
 use crate::filling::Filling;
 use crate::heaps::Heaps;
@@ -62,6 +63,15 @@ pub fn plan(problem: &Problem) -> Plan {
 
 /// Does the same as [`plan`] for some of the resources, and ends early if the caller says so.
 pub fn plan_within(problem: &Problem, bounds: &Bounds) -> Plan {
+    if problem.resources.iter().any(|resource| resource.external || resource.together.is_some()) {
+        delegated::plan(problem, bounds)
+    } else {
+        plan_directly(problem, bounds)
+    }
+}
+
+/// Plans resources without regard to `external` and `together`.
+pub(crate) fn plan_directly(problem: &Problem, bounds: &Bounds) -> Plan {
     let mut planner = Planner::new(problem);
     planner.state.planned =
         bounds.resources.start..bounds.resources.end.min(problem.resources.len());

@@ -22,6 +22,9 @@ pub struct Problem {
     /// Whether balancing is stopped. Then only replicas that are lost or must leave their member
     /// are planned.
     pub frozen: bool,
+    /// Whether the partitions of [external](Resource::external) resources that have no member are
+    /// assigned.
+    pub steps_in: bool,
 }
 
 /// A member that can own partitions.
@@ -95,6 +98,10 @@ pub struct Resource {
     /// the mean (in replicas: at least 1). 0 means as even as possible. [`Strategy::Weighted`] uses
     /// at least 5, because weights are measurements. Range and round robin have no tolerance.
     pub tolerance: u32,
+    /// Whether a program of the user plans it. Then its replicas only count for the rules.
+    pub external: bool,
+    /// The id of its anchor: the resource whose partitions have the same members as its own.
+    pub together: Option<u16>,
 }
 
 /// How members are chosen for partitions.
@@ -130,11 +137,13 @@ pub enum Rule {
     Apart,
     /// A partition is led by the member that it is pinned to.
     Pin,
+    /// A partition has the same members as the partition with its number in another resource.
+    Together,
 }
 
 impl Rule {
     /// All rules, in order.
-    pub const ALL: [Rule; 7] = [
+    pub const ALL: [Rule; 8] = [
         Rule::Members,
         Rule::Capacity,
         Rule::Max,
@@ -142,6 +151,7 @@ impl Rule {
         Rule::Tags,
         Rule::Apart,
         Rule::Pin,
+        Rule::Together,
     ];
 
     /// Returns the name, as users write and read it.
@@ -154,6 +164,7 @@ impl Rule {
             Rule::Tags => "tags",
             Rule::Apart => "apart",
             Rule::Pin => "pin",
+            Rule::Together => "together",
         }
     }
 }

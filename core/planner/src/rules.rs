@@ -124,7 +124,7 @@ impl Planner<'_> {
         let member = state.members[usize::from(owner)];
 
         match rule {
-            Rule::Members | Rule::Pin => (replicas, available.members),
+            Rule::Members | Rule::Pin | Rule::Together => (replicas, available.members),
             Rule::Tags => (replicas, available.tagged),
             Rule::Apart => (replicas, available.apart),
             Rule::Spread => (replicas, available.zones),
@@ -168,7 +168,7 @@ fn can_break(state: &State, resource: usize, rule: Rule) -> bool {
             state.apart.from(resource).next().is_some()
                 && any(&|member| state.meets_apart(resource, member))
         }
-        Rule::Members | Rule::Pin => false,
+        Rule::Members | Rule::Pin | Rule::Together => false,
     }
 }
 
@@ -183,7 +183,7 @@ fn breaks(state: &State, slot: Slot, rule: Rule) -> bool {
         Rule::Spread => !pinned && !state.fits(slot, owner, Soft::Keep),
         Rule::Tags => !pinned && !state.has_tags(slot.resource, owner),
         Rule::Apart => !pinned && state.meets_apart(slot.resource, owner),
-        Rule::Members | Rule::Pin => false,
+        Rule::Members | Rule::Pin | Rule::Together => false,
     }
 }
 

@@ -3,7 +3,7 @@
 //! After each event, plans are made and carried out until nothing is left to do. Time isn't
 //! simulated: how long a move takes depends on what the partitions contain.
 
-use crate::{Cost, Member, NOBODY, Problem, Resource, Standing, Violation, plan};
+use crate::{Cost, Member, NOBODY, Plan, Problem, Resource, Standing, Violation, apply, plan};
 
 /// Maximum number of plans after one event. With a limit on moves, each plan moves only a few
 /// replicas.
@@ -66,30 +66,39 @@ pub fn rolling_restart(problem: &Problem) -> Vec<Event> {
 
 /// Applies events to a group, one after the other.
 pub fn simulate(problem: &Problem, events: &[Event]) -> Simulation {
+    simulate_with(problem, events, &mut plan)
+}
+
+/// Does the same as [`simulate`] with another planner.
+pub fn simulate_with(
+    problem: &Problem,
+    events: &[Event],
+    planner: &mut dyn FnMut(&Problem) -> Plan,
+) -> Simulation {
     let mut simulation = Simulation { end: problem.clone(), ..Simulation::default() };
     let group = &mut simulation.end;
-    settle(group, &mut simulation.start);
+    settle(group, planner, &mut simulation.start);
     for event in events {
         let mut outcome = Outcome::default();
-        apply_event(group, event, &mut outcome);
-        settle(group, &mut outcome);
+        apply_event(group, event, planner, &mut outcome);
+        settle(group, planner, &mut outcome);
         simulation.outcomes.push(outcome);
     }
     simulation
 }
 
-fn apply_event(group: &mut Problem, event: &Event, outcome: &mut Outcome) {
+fn apply_event(group: &mut Problem, event: &Event, planner: &mut dyn FnMut(&Problem) -> Plan, outcome: &mut Outcome) {
     match event {
         Event::Restart(number) => {
             let Some(at) = find(group, *number) else { return };
             let standing = core::mem::replace(&mut group.members[at].standing, Standing::Away);
-            settle(group, outcome);
+            settle(group, planner, outcome);
             group.members[at].standing = standing;
         }
         Event::SlowRestart(number) => {
             let Some(at) = find(group, *number) else { return };
             let member = group.members.remove(at);
-            settle(group, outcome);
+            settle(group, planner, outcome);
             group.members.insert(at, member);
         }
         Event::Loss(number) => group.members.retain(|member| member.number != *number),
@@ -121,31 +130,21 @@ fn find(group: &Problem, number: u16) -> Option<usize> {
 }
 
 /// Plans and carries out the plans, until nothing is left to do.
-fn settle(group: &mut Problem, outcome: &mut Outcome) {
+fn settle(group: &mut Problem, planner: &mut dyn FnMut(&Problem) -> Plan, outcome: &mut Outcome) {
     // All replicas that were moving have arrived.
     group.moving = 0;
     outcome.unavailable = outcome.unavailable.max(unavailable(group));
 
     for _ in 0..PLANS_MAX {
-        let next = plan(group);
+        let next = planner(group);
         outcome.plans += u32::from(!next.changes.is_empty());
         outcome.moves += next.after.moves;
         outcome.leader_moves += next.after.leader_moves;
-        let done = !next.more || next.changes.is_empty();
+        // A resource follows its anchor one plan later.
+        let has_followers = group.resources.iter().any(|resource| resource.together.is_some());
+        let done = !(next.more || has_followers) || next.changes.is_empty();
 
-        for change in next.changes {
-            // In a valid problem, ids are unique. Otherwise the first resource gets the change.
-            let resource =
-                group.resources.iter_mut().find(|resource| resource.id == change.resource);
-            let places = resource.and_then(|resource| {
-                let first = change.partition as usize * usize::from(resource.replicas);
-                resource.owners.get_mut(first..first + change.owners.len())
-            });
-            if let Some(places) = places {
-                places.copy_from_slice(&change.owners);
-            }
-        }
-
+        apply(group, &next.changes);
         outcome.after = Cost { moves: 0, leader_moves: 0, ..next.after };
         outcome.violations = next.violations;
         if done {

@@ -7,18 +7,21 @@ use std::{collections::BTreeMap, time::Duration};
 use super::{Args, Handler, request, requests, to_json, with_instance, with_options};
 use crate::{
     assignment::to_report_json,
+    call::Call,
     client::Connection,
+    lease::Lease,
     values::{Failure, Result},
 };
 use futures::FutureExt;
 use quorate_client::{
     Client as CoreClient,
     recipes::assignment::{
-        Assignment, GroupSettings, Joining, Member, PartitionView, ResourceSettings, TableState,
-        planner::layout::{Proposal, Retarget, Stored},
+        Assignment, GroupSettings, Joining, Problem, ResourceSettings, TableState,
+        planner::layout::{Proposal, Retarget},
     },
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
 
 /// How long to wait for a plan that is due before asking again.
 const PLAN_PAUSE: Duration = Duration::from_millis(20);
@@ -75,6 +78,7 @@ fn settings(args: &Args) -> Result<ResourceSettings> {
         member_max: small(args, "member_max")?,
         tolerance: small(args, "tolerance")?,
         apart: args.texts("apart")?,
+        together: args.optional_text("together")?,
         states: args
             .optional("states", "a list of names with their counts, such as [[\"leader\",1]]")?,
         config: args.payload("config")?,
@@ -86,6 +90,8 @@ fn group_settings(args: &Args) -> Result<GroupSettings> {
         handover_ms: args.optional_number("handover_ms")?,
         moves_max: small(args, "moves_max")?,
         lost_max: small(args, "lost_max")?,
+        step_in_ms: args.optional_number("step_in_ms")?,
+        confirm_ms: args.optional_number("confirm_ms")?,
         ..GroupSettings::default()
     })
 }
@@ -131,6 +137,36 @@ fn offsets(args: &Args) -> Result<Vec<(u32, u64, u64)>> {
         .collect())
 }
 
+/// Reads a list with a number for each partition.
+fn pairs(args: &Args, name: &str, expected: &str) -> Result<Vec<(u32, u64)>> {
+    let list: Vec<(u32, Number)> = required(args, name, expected)?;
+    Ok(list.into_iter().map(|(partition, number)| (partition, number.get())).collect())
+}
+
+/// Reports the loads of a member's partitions.
+pub(super) fn report_load(lease: &Lease, args: &Args) -> Result<Call<String>> {
+    let resource = args.text("resource")?;
+    let dimension = args.optional_text("dimension")?.unwrap_or_else(|| "load".into());
+    let loads: Vec<(u32, u32)> =
+        required(args, "loads", "a list of [partition, load], with whole numbers from 0")?;
+
+    Ok(lease.member_request(
+        || Err(Failure::released()),
+        move |member| {
+            async move { Ok(to_json(&member.report_load(&resource, &dimension, &loads).await?)) }
+                .boxed()
+        },
+    ))
+}
+
+/// Drains a member for its stop. The result says whether all its partitions have moved.
+pub(super) fn drain_own(lease: &Lease) -> Call<String> {
+    lease.member_request(
+        || Err(Failure::released()),
+        |member| async move { Ok(to_json(&member.drain().await?)) }.boxed(),
+    )
+}
+
 requests! { NAMES, TABLE,
     "assignment.groups" => request!(|client, args| {
         with_instance(client.assignment(""), args, Assignment::on)?.groups().await?
@@ -145,7 +181,13 @@ requests! { NAMES, TABLE,
         to_report_json(&assignment(client, args)?.resource(&args.text("resource")?).await?)
     }),
     "assignment.create" => request!(|client, args| {
-        assignment(client, args)?.create(&args.text("resource")?, &settings(args)?).await?
+        let assignment = assignment(client, args)?;
+        let resource = args.text("resource")?;
+        if args.flag("if_absent")? {
+            assignment.create_if_absent(&resource, &settings(args)?).await.map(drop)?
+        } else {
+            assignment.create(&resource, &settings(args)?).await?
+        }
     }),
     "assignment.configure" => request!(|client, args| {
         assignment(client, args)?.configure(&args.text("resource")?, &settings(args)?).await?
@@ -194,10 +236,24 @@ requests! { NAMES, TABLE,
         }
     }),
     "assignment.ends" => request!(|client, args| {
-        let ends: Vec<(u32, Number)> = required(args, "ends", "a list of [partition, end]")?;
-        let ends: Vec<_> =
-            ends.into_iter().map(|(partition, end)| (partition, end.get())).collect();
-        assignment(client, args)?.ends(&args.text("resource")?, &ends).await?
+        let assignment = assignment(client, args)?;
+        let resource = args.text("resource")?;
+        let ends = pairs(args, "ends", "a list of [partition, end]")?;
+        if args.flag("reset")? {
+            assignment.reset_ends(&resource, &ends).await?
+        } else {
+            assignment.ends(&resource, &ends).await?
+        }
+    }),
+    "assignment.set_offsets" => request!(|client, args| {
+        let assignment = assignment(client, args)?;
+        let resource = args.text("resource")?;
+        if let Some(offset) = args.optional::<Number>("all", "a whole number from 0")? {
+            assignment.set_all_offsets(&resource, offset.get()).await?
+        } else {
+            let offsets = pairs(args, "offsets", "a list of [partition, offset]")?;
+            assignment.set_offsets(&resource, &offsets).await?
+        }
     }),
     "assignment.offsets" => request!(|client, args| {
         to_report_json(&assignment(client, args)?.offsets(&args.text("resource")?).await?)
@@ -206,7 +262,7 @@ requests! { NAMES, TABLE,
         wait_until_settled(&assignment(client, args)?, &args.text("resource")?).await?
     }),
     "assignment.problem" => request!(|client, args| {
-        to_report_json(&problem(&assignment(client, args)?.read_for_planning().await?))
+        problem_to_json(&Problem::of_group(&assignment(client, args)?.read_for_planning().await?))
     }),
     "assignment.propose" => request!(|client, args| {
         let assignment = assignment(client, args)?;
@@ -233,7 +289,8 @@ async fn wait_until_settled(assignment: &Assignment, resource: &str) -> Result<(
         table
             .wait_for(|state| is_settled(state, resource) || state.resource(resource).is_none())
             .await?;
-        if assignment.info().await?.planning.is_some() {
+        let info = assignment.info().await?;
+        if info.planning.is_some() || (info.planner.is_some() && info.planner_due.is_some()) {
             tokio::time::sleep(PLAN_PAUSE).await;
             continue;
         }
@@ -245,49 +302,9 @@ async fn wait_until_settled(assignment: &Assignment, resource: &str) -> Result<(
     }
 }
 
-/// What a planner of the user's own needs to know.
-#[derive(Serialize)]
-struct Problem<'a> {
-    inputs: String,
-    members: Vec<&'a Member>,
-    resources: Vec<ResourceProblem<'a>>,
-}
-
-#[derive(Serialize)]
-struct ResourceProblem<'a> {
-    resource: &'a str,
-    replicas: u8,
-    partitions: Vec<PartitionView>,
-    /// By dimension, from the first partition on.
-    weights: BTreeMap<&'a str, &'a [u32]>,
-}
-
-fn problem(state: &TableState) -> Problem<'_> {
-    Problem {
-        inputs: state.snapshot.group.inputs.to_string(),
-        members: state.members.values().collect(),
-        resources: state
-            .snapshot
-            .resources
-            .iter()
-            .map(|stored| resource_problem(state, stored))
-            .collect(),
-    }
-}
-
-fn resource_problem<'a>(state: &'a TableState, stored: &'a Stored) -> ResourceProblem<'a> {
-    let resource = state.name_of(stored.id);
-    let replicas = stored.settings.replicas;
-    let partitions = (0..stored.settings.partitions)
-        .filter_map(|partition| state.partition(resource, partition));
-    let weights = state.snapshot.group.dimensions.iter().zip(&stored.weights);
-    let weights = weights.filter(|(_, weights)| !weights.is_empty());
-    ResourceProblem {
-        resource,
-        replicas,
-        partitions: partitions.collect(),
-        weights: weights.map(|(name, weights)| (name.as_str(), weights.as_slice())).collect(),
-    }
+/// Returns a problem as the JSON that the SDKs' `problem()` reads.
+pub(crate) fn problem_to_json(problem: &Problem) -> Box<RawValue> {
+    to_report_json(problem)
 }
 
 /// Reads a proposal, in which members and resources have names.

@@ -7,6 +7,7 @@
 //! If a client fails after its work and before its acknowledgement, another client gets the item
 //! again; [`Job::token`] distinguishes the two attempts.
 
+mod backlog;
 mod delivery;
 mod job;
 
@@ -24,6 +25,7 @@ use crate::{
     client::{Client, recipe::Called},
     types::error::{Error, Result},
 };
+pub use backlog::ReadyItem;
 use job::TakenItem;
 pub use job::{Job, Outcome};
 

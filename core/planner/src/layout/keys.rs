@@ -1,7 +1,8 @@
 //! [`partition_of`]: which partition a key belongs to.
 //!
-//! It is the partition that Kafka's producers choose by default, so both agree if they share
-//! partitions. Not here: the owners of partitions.
+//! It is the partition that Kafka's Java producer chooses by default, so both agree if they share
+//! partitions. librdkafka agrees only with `partitioner=murmur2_random`. Not here: the owners of
+//! partitions.
 
 /// Returns the partition of a key, from 0. The result is also 0 if there are no partitions.
 #[must_use]

@@ -16,6 +16,10 @@ const VERSION: u8 = 1;
 /// pages or resources.
 pub const PROPOSAL_CHANGES_MAX: usize = 150;
 
+/// The first byte of a proposal of the elected planner. Its token (8 bytes) and the [`Proposal`]
+/// follow.
+pub const PLANNER_MARK: u8 = 0x81;
+
 /// Returns the fuel that applying one change usually needs. With limits on members (`limited`),
 /// their loads are checked too, also against each resource that must be `apart`.
 #[must_use]

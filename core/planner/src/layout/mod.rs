@@ -8,6 +8,7 @@ mod encoded;
 mod handover;
 mod keys;
 mod messages;
+mod operations;
 mod page;
 mod records;
 mod seats;
@@ -18,8 +19,9 @@ pub use encoded::{GroupRecord, Names, SettingsRecord};
 pub use handover::Presence;
 pub use keys::partition_of;
 pub use messages::{
-    DELTA_MARK, Delta, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel, delta_head,
+    DELTA_MARK, Delta, PLANNER_MARK, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel, delta_head,
 };
+pub use operations::{OFFSET_BYTES, ORIGIN_OTHER, TimeLimits, lag, plan_names};
 pub use page::{Entry, PAGE_PARTITIONS, PLACES, REPLICAS_MAX, entry_bytes, next_with, resize_page};
 pub use records::{
     DIMENSIONS_MAX, Group, MEMBERS_MAX, Maintenance, SEAT_BYTES, Seat, Settings, TAGS_MAX,

@@ -2,10 +2,10 @@
 //! about changes.
 //!
 //! A page is a znode with [`PAGE_PARTITIONS`] entries of equal length. An entry has the epoch (8
-//! bytes), flags (2), the members that were removed in this epoch (2), the targets (2 bytes for
-//! each replica) and the holders (one more, so that a follower is added before one is removed). All
-//! parts begin at even offsets, so [`next_with`] can compare several members at once. Not here: how
-//! an entry changes (`handover.rs`).
+//! bytes), flags (1), its origin (1), the members that were removed in this epoch (2), the targets
+//! (2 bytes for each replica) and the holders (one more, so that a follower is added before one is
+//! removed). All members begin at even offsets, so [`next_with`] can compare several at once. Not
+//! here: how an entry changes (`handover.rs`).
 
 use crate::NOBODY;
 
@@ -85,6 +85,9 @@ pub struct Entry {
     /// The zxid of the entry that made the current leader the leader, or 0 if there was no leader
     /// yet.
     pub epoch: u64,
+    /// The plan that has chosen the targets: 0 for the built-in planner, otherwise a number of
+    /// [`plan_names`](super::plan_names).
+    pub origin: u8,
     pub(crate) flags: u8,
     pub(crate) replicas: u8,
     /// Members that lost the partition, or the place for it, in this epoch. The bit is their number
@@ -105,12 +108,13 @@ impl Entry {
     #[must_use]
     pub fn read(bytes: &[u8], replicas: u8) -> Entry {
         let mut entry = Entry::new(replicas);
-        let Some((&[ref epoch @ .., flags, _, low, high], places)) =
+        let Some((&[ref epoch @ .., flags, origin, low, high], places)) =
             bytes.split_first_chunk::<PLACES>()
         else {
             return entry;
         };
         entry.epoch = u64::from_le_bytes(*epoch);
+        entry.origin = origin;
         (entry.flags, entry.removed) = (flags, u16::from_le_bytes([low, high]));
         let mut members = places.chunks_exact(2).map(|two| u16::from_le_bytes([two[0], two[1]]));
         let count = usize::from(entry.replicas);
@@ -149,6 +153,7 @@ impl Entry {
         let mut head = [0; PLACES];
         head[..8].copy_from_slice(&self.epoch.to_le_bytes());
         head[8] = self.flags;
+        head[9] = self.origin;
         head[10..].copy_from_slice(&self.removed.to_le_bytes());
         let mut changed = bytes[..PLACES] != head;
         bytes[..PLACES].copy_from_slice(&head);
@@ -175,6 +180,7 @@ impl Entry {
         // Any member may have lost its place, so all bits are set.
         let mut entry = Entry {
             epoch: self.epoch,
+            origin: self.origin,
             flags: self.flags,
             removed: u16::MAX,
             ..Entry::new(replicas)

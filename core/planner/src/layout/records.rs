@@ -43,6 +43,10 @@ pub struct Group {
     pub more: bool,
     /// Whether a member or a resource has ever limited the replicas of members.
     pub limited: bool,
+    /// Whether a resource has ever had the strategy `external`.
+    pub has_external: bool,
+    /// Whether a resource has ever been `together` with another one.
+    pub has_together: bool,
     /// The progress of the current plan: partitions that were changed, partitions that had changed
     /// since it was made, and from the third place on, refused partitions by rule.
     pub tally: Vec<u32>,
@@ -86,7 +90,7 @@ impl Group {
         out.byte(VERSION);
         out.long(self.inputs);
         out.byte(self.maintenance as u8);
-        out.byte(u8::from(self.frozen) | u8::from(self.more) << 1 | u8::from(self.limited) << 2);
+        out.byte(bits([self.frozen, self.more, self.limited, self.has_external, self.has_together]));
         out.long(self.handover_ms);
         for number in [self.moves_max, self.lost_max, self.lost] {
             out.word(number);
@@ -128,6 +132,8 @@ impl Group {
             frozen: flags & 1 != 0,
             more: flags & 2 != 0,
             limited: flags & 4 != 0,
+            has_external: flags & 8 != 0,
+            has_together: flags & 16 != 0,
             handover_ms: from.long()?,
             moves_max: from.word()?,
             lost_max: from.word()?,
@@ -136,6 +142,11 @@ impl Group {
             ..Group::default()
         })
     }
+}
+
+/// Returns flags as the bits of a byte, the first one as the lowest.
+fn bits<const N: usize>(flags: [bool; N]) -> u8 {
+    flags.iter().rev().fold(0, |byte, flag| byte << 1 | u8::from(*flag))
 }
 
 fn version(from: &mut Reader<'_>) -> Result<(), Malformed> {
@@ -158,6 +169,11 @@ pub struct Settings {
     pub spread_soft: bool,
     /// Whether balancing is stopped.
     pub frozen: bool,
+    /// Whether a program of the user plans it. Then `strategy` is the one with which the built-in
+    /// planner steps in. This is a flag because released clients refuse unknown strategies.
+    pub external: bool,
+    /// Whether it is together with another resource, whose name is in its znode `together`.
+    pub follows: bool,
     /// Tags that members must have, as bits.
     pub tags: u64,
     /// Tags of preferred leaders, as bits.
@@ -197,7 +213,7 @@ impl Settings {
         out.byte(self.replicas);
         out.byte(self.strategy as u8);
         out.byte(self.spread);
-        out.byte(u8::from(self.spread_soft) | u8::from(self.frozen) << 1);
+        out.byte(bits([self.spread_soft, self.frozen, self.external, self.follows]));
         out.long(self.tags);
         out.long(self.near);
         out.word(self.member_max);
@@ -248,6 +264,8 @@ impl Settings {
             spread,
             spread_soft: flags & 1 != 0,
             frozen: flags & 2 != 0,
+            external: flags & 4 != 0,
+            follows: flags & 8 != 0,
             tags: from.long()?,
             near: from.long()?,
             member_max: from.word()?,

@@ -50,6 +50,8 @@ pub struct Stored {
     pub entries: Vec<u8>,
     /// The weights of the partitions, by dimension. An empty list means that none were given.
     pub weights: Vec<Vec<u32>>,
+    /// The id of the resource that it is together with; `u16::MAX` if that was deleted.
+    pub together: Option<u16>,
 }
 
 impl Stored {
@@ -114,6 +116,8 @@ impl Snapshot {
                 near: stored.settings.near,
                 member_max: Some(stored.settings.member_max).filter(|max| *max > 0),
                 apart: stored.settings.apart.clone(),
+                external: stored.settings.external,
+                together: stored.together,
                 tolerance: if stored.settings.frozen {
                     u32::MAX
                 } else {
@@ -130,6 +134,7 @@ impl Snapshot {
             moves_max: self.group.moves_max,
             moving: self.under_way(),
             frozen: self.group.frozen || self.group.maintenance != Maintenance::Off,
+            steps_in: true,
         }
     }
 

@@ -19,6 +19,8 @@ pub(crate) enum Due {
     Sweep { group: String, number: u16, renewed: bool, resource: u16, partition: u32 },
     /// Znodes of a deleted resource are left.
     Removal { group: String, resource: String },
+    /// The time for the external planner is over.
+    StepIn { group: String },
 }
 
 /// Adds an item to the agenda. Returns its name, with which it can be removed.
@@ -32,7 +34,8 @@ impl Due {
         let (Due::Grace { group, .. }
         | Due::Release { group, .. }
         | Due::Sweep { group, .. }
-        | Due::Removal { group, .. }) = self;
+        | Due::Removal { group, .. }
+        | Due::StepIn { group }) = self;
         group
     }
 
@@ -43,6 +46,7 @@ impl Due {
             Due::Release { .. } => 1,
             Due::Sweep { .. } => 2,
             Due::Removal { .. } => 3,
+            Due::StepIn { .. } => 4,
         };
 
         let mut out = vec![kind, group.len() as u8];
@@ -51,6 +55,7 @@ impl Due {
             Due::Grace { id: name, .. } | Due::Removal { resource: name, .. } => {
                 out.extend_from_slice(name.as_bytes())
             }
+            Due::StepIn { .. } => {}
             Due::Release { partitions, .. } => {
                 for (resource, partition, epoch) in partitions {
                     out.extend_from_slice(&resource.to_le_bytes());
@@ -95,6 +100,7 @@ impl Due {
                 partition: word(&rest[4..])?,
             }),
             3 => Some(Due::Removal { group, resource: String::from_utf8(rest.to_vec()).ok()? }),
+            4 => Some(Due::StepIn { group }),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use quorate_guest::{Args, Failure, Json, object};
 use quorate_planner::layout::{Entry, Presence, presence, token};
 
 use crate::{
+    late,
     members::own,
     request::List,
     store::{Cost, Lookup, Store},
@@ -19,6 +20,9 @@ pub(crate) const CONFIRMED: List =
 
 /// Fuel for sorting, or for storing again, one overdue partition.
 const OVERDUE_FUEL: usize = 300;
+
+/// What counting the overdue releases of one run needs.
+const COUNTING: Cost = Cost { fuel: 10_000, writes: 1 };
 
 /// Handles a member's confirmation: it has released partitions that it leads, or is ready to
 /// follow.
@@ -95,15 +99,15 @@ fn is_early(store: &Store, position: sweep::Position, entry: &Entry, member: u16
 /// The new epoch fences their late writes. Returns the partitions that the run couldn't afford.
 pub(crate) fn overdue(
     store: &mut Store,
-    mut late: Vec<(u16, u32, u64)>,
+    mut partitions: Vec<(u16, u32, u64)>,
 ) -> Result<Vec<(u16, u32, u64)>, Failure> {
-    late.sort_unstable();
+    partitions.sort_unstable();
     let reserved = store.reserved;
-    store.reserved = reserved + Cost::fuel(OVERDUE_FUEL * late.len());
+    store.reserved = reserved + Cost::fuel(OVERDUE_FUEL * partitions.len()) + COUNTING;
 
     let mut done = 0;
-    let mut is_any_taken = false;
-    for of_resource in late.chunk_by(|a, b| a.0 == b.0) {
+    let mut taken = 0;
+    for of_resource in partitions.chunk_by(|a, b| a.0 == b.0) {
         let handled = match store.look_up(of_resource[0].0, Cost::default())? {
             Lookup::Later => 0,
             Lookup::Missing => of_resource.len(),
@@ -111,8 +115,8 @@ pub(crate) fn overdue(
                 let partitions: Vec<u32> =
                     of_resource.iter().map(|(_, partition, _)| *partition).collect();
                 store.edit(&held, &partitions, |store, at, entry| {
-                    is_any_taken |= entry.epoch == of_resource[at].2
-                        && entry.released(&store.presence(), store.zxid);
+                    let is_current = entry.epoch == of_resource[at].2;
+                    taken += u64::from(is_current && entry.released(&store.presence(), store.zxid));
                 })?
             }
         };
@@ -124,10 +128,11 @@ pub(crate) fn overdue(
     }
 
     store.reserved = reserved;
-    if is_any_taken {
+    if taken > 0 {
+        late::count_overdue(store, taken)?;
         store.plan_remaining_moves()?;
     }
-    Ok(late.split_off(done))
+    Ok(partitions.split_off(done))
 }
 
 /// Checks that a partition, given as its stored bytes, is led in this epoch: by a certain member,

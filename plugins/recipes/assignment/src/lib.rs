@@ -6,6 +6,7 @@
 //! | know what is stored, and how partitions are handed over | `core/planner/src/layout` |
 //! | follow a member that joins, leaves or is lost | `members.rs`, `loss.rs`, `sweep.rs` |
 //! | follow a plan | `plan.rs`, `parts.rs`, `propose.rs`, `rules.rs`, `loads.rs` |
+//! | follow a planner of a user | `external.rs`, `origins.rs` |
 //! | follow a hand-over, and see how former owners are fenced | `handover.rs`, `guards.rs` |
 //! | see resources, offsets and queries | `resources.rs`, `removal.rs`, `offsets.rs`, `views.rs` |
 //! | know how work is bounded and continued | `store.rs`, `work.rs` |
@@ -16,15 +17,18 @@
 //! docs/recipes/assignment.md.
 
 mod due;
+mod external;
 mod guards;
 mod handover;
 mod invariant;
+mod late;
 mod listing;
 mod loads;
 mod loss;
 mod members;
 mod names;
 mod offsets;
+mod origins;
 mod page;
 mod parts;
 mod plan;
@@ -36,7 +40,9 @@ mod rules;
 mod scanner;
 mod store;
 mod sweep;
+mod together;
 mod views;
+mod weights;
 mod work;
 
 use quorate_guest::{
@@ -54,13 +60,15 @@ const METHODS: &[Method] = &[
     Method::call("create", "group, resource, partitions, replicas?, strategy?, spread?, ... -> {}"),
     Method::call("configure", "group, resource?, and what `create` takes -> {}"),
     Method::call("weigh", "group, resource, dimension?, first?, weights -> {}"),
+    Method::call("report", "group, id, resource, dimension?, loads: [[partition, load]] -> stored"),
     Method::call("delete", "group, resource? -> {}"),
     Method::call(
         "join",
         "group, id, region?, zone?, rack?, capacity?, limits?, tags?, meta?, grace-ms?, takeover? -> number, token, returned",
     ),
     Method::call("leave", "group, id -> {}"),
-    Method::call("drain", "group, id, undo? -> {}"),
+    Method::call("drain", "group, id, undo?, stopping? -> {}"),
+    Method::call("late", "group, id, orders, waited-ms? -> {}; a member has unconfirmed orders"),
     Method::call(
         "confirm",
         "group, id, resource, partitions: [[partition, epoch]] -> confirmed, stale?",
@@ -70,8 +78,12 @@ const METHODS: &[Method] = &[
     Method::call("freeze", "group, resource?, undo? -> {}"),
     Method::call("maintenance", "group, undo? -> {}"),
     Method::call("propose", "a piece of a plan, in bytes -> applied, outdated, refused?"),
+    Method::call("elect", "group, name -> token, path; the caller is the planner"),
+    Method::call("resign", "group, name -> {}"),
+    Method::call("planned", "group, token, request, applied?, outdated?, refused?, error? -> {}"),
+    Method::call("set-offsets", "group, resource, offsets: [[partition, offset]] -> {}"),
     Method::call("commit", "group, resource, offsets: [[partition, offset, epoch]], rewind? -> {}"),
-    Method::call("ends", "group, resource, offsets: [[partition, end]] -> {}"),
+    Method::call("ends", "group, resource, offsets: [[partition, end]], reset? -> {}"),
     Method::query("invariant", "after? -> next?, or what must not be"),
     Method::query("groups", "after?, limit? -> groups, next?"),
     Method::query("group", "group, after? -> resources, next?, maintenance?, plans?, ..."),
@@ -112,14 +124,20 @@ impl Recipe for Assignment {
             "join" => with_data(args, "meta", |group, args, meta| {
                 members::join(Store::open(group)?, args, meta)
             }),
-            "weigh" => with_list(args, &resources::WEIGHTS, |group, args, weights| {
-                resources::weigh(Store::open_without_roster(group)?, args, weights)
+            "weigh" => with_list(args, &weights::WEIGHTS, |group, args, weights| {
+                weights::weigh(Store::open_without_roster(group)?, args, weights)
+            }),
+            "report" => with_list(args, &weights::LOADS, |group, args, rows| {
+                weights::report(Store::open(group)?, args, rows)
+            }),
+            "set-offsets" => with_list(args, &offsets::SET, |group, args, rows| {
+                offsets::set(Store::open(group)?, args, rows)
             }),
             "confirm" => with_list(args, &handover::CONFIRMED, |group, args, rows| {
                 handover::confirm(Store::open(group)?, args, rows)
             }),
             "commit" => with_list(args, &offsets::COMMITTED, |group, args, rows| {
-                offsets::commit(&Store::open(group)?, args, rows)
+                offsets::commit(Store::open(group)?, args, rows)
             }),
             "ends" => with_list(args, &offsets::ENDS, |group, args, rows| {
                 offsets::ends(&Store::open_without_roster(group)?, args, rows)
@@ -133,6 +151,10 @@ impl Recipe for Assignment {
         let reply = match method {
             "leave" => members::leave(Store::open(&group)?, args),
             "drain" => members::drain(Store::open(&group)?, args),
+            "late" => late::late(Store::open(&group)?, args),
+            "elect" => external::elect(&Store::open_without_roster(&group)?, args),
+            "resign" => external::resign(&Store::open_without_roster(&group)?, args),
+            "planned" => external::planned(&Store::open_without_roster(&group)?, args),
             "guard" => guards::guard(Store::open(&group)?, args),
             "delete" => removal::delete(Store::open_without_roster(&group)?, args),
             "pin" => resources::pin(Store::open_without_roster(&group)?, args),

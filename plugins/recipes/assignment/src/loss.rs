@@ -78,8 +78,13 @@ fn grace_ms(member: &[u8]) -> Option<u64> {
     std::str::from_utf8(field.strip_prefix(b"\"grace-ms\":")?).ok()?.parse().ok()
 }
 
+/// Returns whether a member has a grace period.
+pub(crate) fn has_grace(store: &Store, number: u16) -> Result<bool, Failure> {
+    Ok(grace_ms(&tree::get(&shown_path(store, number))?.data).is_some())
+}
+
 /// Handles a member whose session has ended: its grace period begins, or it is removed.
-fn lose(store: &mut Store, id: &str, number: u16) -> Result<(), Failure> {
+pub(crate) fn lose(store: &mut Store, id: &str, number: u16) -> Result<(), Failure> {
     let group = &mut store.record.head;
     group.lost += 1;
     if group.lost_max > 0 && group.lost > group.lost_max && group.maintenance == Maintenance::Off {

@@ -9,12 +9,12 @@ use quorate_guest::{Args, Failure, Json, Lifetime, SessionId, context, events, o
 use quorate_planner::{
     Standing,
     layout::{
-        DIMENSIONS_MAX, MEMBERS_MAX, Maintenance, Seat, backlog, free_number, retire, set_token,
+        DIMENSIONS_MAX, MEMBERS_MAX, Maintenance, Seat, backlog, free_number, retire, set_token, token,
     },
 };
 
 use crate::{
-    loads, loss, names,
+    late, loads, loss, names,
     store::{self, Store},
     sweep::{self, Cause},
 };
@@ -52,7 +52,7 @@ fn joining(store: &mut Store, args: &mut Args) -> Result<Joining, Failure> {
         shown.set(field, zone);
     }
     if let Some(tags) = args.json("tags") {
-        seat.tags = names::tag_bits(store, "tags", &tags)?;
+        seat.tags = names::tag_bits(store, "tags", &tags, 0)?;
         shown.set("tags", tags);
     }
     if let Some(limits) = args.json("limits") {
@@ -171,7 +171,9 @@ pub(crate) fn join(mut store: Store, args: &mut Args, meta: Option<Json>) -> Res
     }
 
     let before = Seat::read(store.roster(), number);
-    if before.standing == Some(Standing::Drained) {
+    if before.standing == Some(Standing::Drained)
+        && (predecessor == Predecessor::SameSession || !is_drained_for_stop(&store, number)?)
+    {
         seat.standing = Some(Standing::Drained);
     }
     seat.write(store.roster_mut(), number);
@@ -221,17 +223,7 @@ fn end_predecessor(
 ) -> Result<(), Failure> {
     match predecessor {
         Predecessor::OtherSession(session) => {
-            let path = format!("{}/m/{id}", store.path);
-            let notice = object([
-                ("lost", "assignment".into()),
-                ("group", store.name.as_str().into()),
-                ("id", id.into()),
-                ("token", tree::get(&path)?.stat.czxid.into()),
-                ("reason", "taken over by another session".into()),
-            ]);
-
-            tree::delete(&path, None)?;
-            events::notify(session, &notice);
+            take_away(store, id, session, "taken over by another session")?;
             sweep::request(store, number, Cause::Replaced);
         }
         Predecessor::Away => {
@@ -242,6 +234,38 @@ fn end_predecessor(
         Predecessor::None | Predecessor::SameSession => {}
     }
     Ok(())
+}
+
+/// Takes a membership away from its session, which gets a notice with the reason.
+pub(crate) fn take_away(
+    store: &Store,
+    id: &str,
+    session: SessionId,
+    reason: &str,
+) -> Result<(), Failure> {
+    let path = format!("{}/m/{id}", store.path);
+    let notice = object([
+        ("lost", "assignment".into()),
+        ("group", store.name.as_str().into()),
+        ("id", id.into()),
+        ("token", tree::get(&path)?.stat.czxid.into()),
+        ("reason", reason.into()),
+    ]);
+
+    tree::delete(&path, None)?;
+    events::notify(session, &notice);
+    late::forget(store, id)
+}
+
+/// Returns the path of the znode that says which process has drained itself in order to stop.
+fn stopping_path(store: &Store, number: u16) -> String {
+    format!("{}/s/{number}", store.path)
+}
+
+/// Returns whether the latest process of a drained member has drained it in order to stop.
+fn is_drained_for_stop(store: &Store, number: u16) -> Result<bool, Failure> {
+    let stopping = store::data_of(&stopping_path(store, number))?;
+    Ok(stopping == token(store.roster(), number).to_le_bytes())
 }
 
 /// Ends automatic maintenance when as many members have joined as were lost. Then the cause was a
@@ -270,12 +294,21 @@ pub(crate) fn remove(store: &mut Store, id: &str, number: u16, why: &str) -> Res
     Ok(())
 }
 
+/// Ends the caller's membership. A member with a grace period keeps its place for that time, unless
+/// it is drained.
 pub(crate) fn leave(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     let id = args.key("id")?;
     let number = own(&store, &id)?;
 
     tree::delete(&format!("{}/m/{id}", store.path), None)?;
-    remove(&mut store, &id, number, "it said so")?;
+    late::forget(&store, &id)?;
+    let is_drained = Seat::read(store.roster(), number).standing == Some(Standing::Drained);
+    if !is_drained && loss::has_grace(&store, number)? {
+        loss::lose(&mut store, &id, number)?;
+    } else {
+        remove(&mut store, &id, number, "it said so")?;
+    }
+
     sweep::start(&mut store)?;
     store.save()?;
     Ok(object([]))
@@ -285,9 +318,19 @@ pub(crate) fn leave(mut store: Store, args: &mut Args) -> Result<Json, Failure> 
 pub(crate) fn drain(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     let id = args.key("id")?;
     let undo = args.flag("undo")?;
-    let number = member(&store, &id)?;
-
+    let is_stopping = args.flag("stopping")?;
+    let number = if is_stopping { own(&store, &id)? } else { member(&store, &id)? };
     let mut seat = Seat::read(store.roster(), number);
+
+    // A drain for a stop ends with its process. That of an operator lasts.
+    let path = stopping_path(&store, number);
+    if !is_stopping || undo {
+        store::discard(&path)?;
+    } else if seat.standing != Some(Standing::Drained) {
+        tree::ensure(&store.child("s"))?;
+        store::put(&path, &token(store.roster(), number).to_le_bytes())?;
+    }
+
     seat.standing = Some(match (undo, seat.away) {
         (false, _) => Standing::Drained,
         (true, true) => Standing::Away,

@@ -4,16 +4,20 @@
 //! State: `o/<page>` below a resource, with 16 bytes for each partition: the offset and the end.
 //! Both are stored plus one, so that 0 means none. Not here: what an offset counts.
 
-use quorate_guest::{Args, Failure, Json, Lifetime, object, tree};
-use quorate_planner::layout::PAGE_PARTITIONS;
+use std::collections::{BTreeMap, btree_map};
+
+use quorate_guest::{Args, Failure, Json, Lifetime, context, object, tree};
+use quorate_planner::layout::{Entry, OFFSET_BYTES, PAGE_PARTITIONS};
 
 use crate::{
     handover::check_epoch,
     listing::Listing,
+    members::{self, shown_path},
     page::{Page, page_path},
     request::List,
     resources::check_partition,
     store::{Cost, Held, Store},
+    views::decoded_id,
 };
 
 /// Maximum number of offsets in one call.
@@ -29,8 +33,9 @@ pub(crate) const COMMITTED: List = List {
 pub(crate) const ENDS: List =
     List { field: "offsets", row: Some(2), limit: OFFSETS_MAX, content: "[partition, end]" };
 
-/// Size of the data of one partition, in bytes.
-const LENGTH: usize = 16;
+/// The offsets in one `set-offsets`. Each may begin a new epoch.
+pub(crate) const SET: List =
+    List { field: "offsets", row: Some(2), limit: 150, content: "[partition, offset]" };
 
 /// Fuel for the pages of some partitions, and for each of these partitions.
 const PAGES_FUEL: usize = 60_000;
@@ -62,14 +67,14 @@ impl OffsetPage {
     }
 
     fn get(&self, partition: u32, field: Field) -> Option<u64> {
-        let start = (partition % PAGE_PARTITIONS) as usize * LENGTH + field as usize;
+        let start = (partition % PAGE_PARTITIONS) as usize * OFFSET_BYTES + field as usize;
         u64::from_le_bytes(*self.bytes.get(start..)?.first_chunk()?).checked_sub(1)
     }
 
     fn set(&mut self, partition: u32, field: Field, number: u64) {
-        let start = (partition % PAGE_PARTITIONS) as usize * LENGTH;
-        if self.bytes.len() < start + LENGTH {
-            self.bytes.resize(start + LENGTH, 0);
+        let start = (partition % PAGE_PARTITIONS) as usize * OFFSET_BYTES;
+        if self.bytes.len() < start + OFFSET_BYTES {
+            self.bytes.resize(start + OFFSET_BYTES, 0);
         }
         self.bytes[start + field as usize..][..8].copy_from_slice(&(number + 1).to_le_bytes());
     }
@@ -125,42 +130,107 @@ fn update_pages(
     Ok(())
 }
 
-pub(crate) fn commit(store: &Store, args: &mut Args, numbers: &[u64]) -> Result<Json, Failure> {
+pub(crate) fn commit(mut store: Store, args: &mut Args, numbers: &[u64]) -> Result<Json, Failure> {
     let held = store.resource(&args.key("resource")?)?;
     let rewind = args.flag("rewind")?;
 
     // A former owner must learn that it is one, so a low offset is reported only if all epochs are
     // right.
     let mut first_low = None;
+    let mut rewound = Vec::new();
     update_pages(&held, &COMMITTED, numbers, |number, offsets, rows| {
         let partitions = Page::read(&held, number)?;
         for row in rows {
             let partition = row[0] as u32;
-            check_epoch(store, partitions.raw(partition), None, row[2])?;
+            check_epoch(&store, partitions.raw(partition), None, row[2])?;
 
-            let higher =
-                offsets.get(partition, Field::Offset).filter(|known| *known > row[1] && !rewind);
-            first_low = first_low.or(higher.map(|known| (partition, known, row[1])));
+            let higher = offsets.get(partition, Field::Offset).filter(|known| *known > row[1]);
+            if rewind {
+                rewound.push((partition, Entry::epoch_and_leader(partitions.raw(partition)).1));
+            } else {
+                first_low = first_low.or(higher.map(|known| (partition, known, row[1])));
+            }
             offsets.set(partition, Field::Offset, row[1]);
         }
         Ok(())
     })?;
 
     match first_low {
-        None => Ok(object([])),
+        None if rewound.is_empty() => Ok(object([])),
+        None => {
+            let partitions = led_by_others(&store, &rewound)?;
+            begin_epochs(&mut store, &held, &partitions)?;
+            store.save().map(|()| object([]))
+        }
         Some((partition, known, offset)) => Err(Failure::conflict(format!(
             "partition {partition} is at offset {known}, and {offset} is before it; `rewind` goes back"
         ))),
     }
 }
 
+/// Returns those of some partitions, given with their leaders, that the caller doesn't lead.
+fn led_by_others(store: &Store, partitions: &[(u32, Option<u16>)]) -> Result<Vec<u32>, Failure> {
+    let session = context::session()?;
+    let mut is_own = BTreeMap::new();
+    let mut others = Vec::new();
+
+    for (partition, leader) in partitions {
+        let Some(leader) = *leader else { continue };
+        if let btree_map::Entry::Vacant(place) = is_own.entry(leader) {
+            if !store.affords(Cost::fuel(PAGES_FUEL)) {
+                return Err(too_many_epochs());
+            }
+            let id = decoded_id(&tree::get(&shown_path(store, leader))?.data);
+            place.insert(members::find(store, &id)? == Some((leader, Some(session))));
+        }
+        others.extend((!is_own[&leader]).then_some(*partition));
+    }
+    Ok(others)
+}
+
+/// Begins new epochs for sorted partitions whose offsets were changed behind their owners. The
+/// owners can't commit what they have processed from the earlier offsets, and start again.
+fn begin_epochs(store: &mut Store, held: &Held, partitions: &[u32]) -> Result<(), Failure> {
+    let done =
+        store.edit(held, partitions, |store, _, entry| entry.renew(&store.presence(), store.zxid))?;
+    if done < partitions.len() { Err(too_many_epochs()) } else { Ok(()) }
+}
+
+fn too_many_epochs() -> Failure {
+    Failure::limit(
+        "too many offsets to set in one call of this group: limit 50 partitions on 16 pages of \
+         256; sort them, and send them in several calls",
+    )
+}
+
+/// Sets offsets for an operator, whether the partitions have owners or not.
+pub(crate) fn set(mut store: Store, args: &mut Args, numbers: &[u64]) -> Result<Json, Failure> {
+    let held = store.resource(&args.key("resource")?)?;
+
+    let mut owned = Vec::new();
+    update_pages(&held, &SET, numbers, |number, offsets, rows| {
+        let partitions = Page::read(&held, number)?;
+        for row in rows {
+            let partition = row[0] as u32;
+            offsets.set(partition, Field::Offset, row[1]);
+            owned.extend(Entry::epoch_and_leader(partitions.raw(partition)).1.map(|_| partition));
+        }
+        Ok(())
+    })?;
+
+    begin_epochs(&mut store, &held, &owned)?;
+    store.save().map(|()| object([]))
+}
+
 pub(crate) fn ends(store: &Store, args: &mut Args, numbers: &[u64]) -> Result<Json, Failure> {
     let held = store.resource(&args.key("resource")?)?;
+    let reset = args.flag("reset")?;
 
     update_pages(&held, &ENDS, numbers, |_, offsets, rows| {
         for row in rows {
-            // Reports from several sources can overtake each other. So an end never goes back.
-            let known = offsets.get(row[0] as u32, Field::End).unwrap_or_default();
+            // Reports from several sources can overtake each other. So an end goes back only by
+            // `reset`.
+            let known = offsets.get(row[0] as u32, Field::End).filter(|_| !reset).unwrap_or(0);
             offsets.set(row[0] as u32, Field::End, known.max(row[1]));
         }
         Ok(())

@@ -18,16 +18,21 @@ use quorate_planner::{
 };
 
 use crate::{
+    external,
     loads::{self, Sums},
     members::number_in,
     page::Page,
     parts::{Part, PartEnd},
     store::{self, Held, Store, damaged},
+    together,
 };
 
 /// Memory for the resources of one plan, by estimate, in bytes. A run has 16 MiB, and doesn't reuse
 /// what it frees.
 const RESOURCES_MAX_BYTES: usize = 8 * 1024 * 1024;
+
+/// Memory that a partition needs in addition if the planner works on a copy, in bytes.
+const COPY_BYTES: usize = 128;
 
 /// Number of znodes that one plan reads for its resources. A run can call the host 10,000 times.
 const READS_MAX: usize = 7_000;
@@ -54,23 +59,25 @@ pub(crate) fn plan(args: &mut Args) -> Result<Json, Failure> {
     let store = Store::open(&name)?;
     let part = Part::next_of(&store)?;
 
-    let (snapshot, first_unread) = read_snapshot(&store, part.first_read)?;
+    let Read { snapshot, count, first_unread } = read_snapshot(&store, part.first_read)?;
     let mut problem = snapshot.problem();
+    problem.steps_in = external::is_stepping_in(&store)?;
     if part.first_read > 0 || first_unread.is_some() {
         if let Some(sums) = loads::stored_sums(&store)? {
             leave_room_for_unread(&mut problem, &sums);
         }
     }
 
-    let first = snapshot.resources.partition_point(|stored| stored.id < part.first_planned);
-    let planned = first..snapshot.resources.len().min(first + usize::from(part.width));
+    let resources = &snapshot.resources[..count];
+    let first = resources.partition_point(|stored| stored.id < part.first_planned);
+    let planned = first..count.min(first + usize::from(part.width));
     let (plan, was_stopped) = plan_within_fuel(&problem, planned.clone());
 
     // A part that was narrowed for a difficult resource grows again after it.
     let was_easy = context::fuel_left() > EASY_FUEL;
     let width = if was_easy { part.width.saturating_mul(4) } else { part.width };
     let is_narrowed = was_stopped && planned.len() > 1;
-    let next = match snapshot.resources.get(planned.end) {
+    let next = match resources.get(planned.end) {
         _ if is_narrowed => Some(Part { width: planned.len().div_ceil(4) as u16, ..part }),
         Some(stored) => Some(Part { first_planned: stored.id, width, ..part }),
         None => first_unread.map(Part::starting_at),
@@ -150,7 +157,7 @@ impl Usage {
         let partition_bytes = 64 + 44 * usize::from(settings.replicas) + 12 * dimensions;
         self.bytes += 1024 + 2 * held.record.size() + 64 * held.record.pin_count();
         self.bytes += settings.partitions as usize * partition_bytes;
-        self.reads += 1 + held.pages() as usize + dimensions;
+        self.reads += 1 + held.pages() as usize + dimensions + 3 * usize::from(settings.follows);
 
         if settings.member_max > 0 || !settings.apart.is_empty() {
             self.counted.extend(settings.apart.iter().chain([&held.id]));
@@ -160,15 +167,24 @@ impl Usage {
     }
 }
 
-/// Reads a group with as many resources as one plan can have, from an id on. Also returns the id of
-/// the first resource that is left out.
-fn read_snapshot(store: &Store, first: u16) -> Result<(Snapshot, Option<u16>), Failure> {
+/// What one plan has read of a group.
+struct Read {
+    snapshot: Snapshot,
+    /// Number of resources that belong to this part. The others are anchors from other parts.
+    count: usize,
+    /// The id of the first resource that is left out.
+    first_unread: Option<u16>,
+}
+
+/// Reads a group with as many resources as one plan can have, from an id on.
+fn read_snapshot(store: &Store, first: u16) -> Result<Read, Failure> {
     let group = Group::decode(&tree::get(&store.path)?.data).map_err(damaged)?;
     let seats = store.roster().len() / SEAT_BYTES;
 
     let mut resources = Vec::with_capacity(usize::from(store.resource_ids()));
     let mut usage = Usage::default();
     let mut first_unread = None;
+    let mut anchors = BTreeMap::new();
     for id in first..store.resource_ids() {
         let Some(path) = store.resource_path(id) else { continue };
         let held = store::read_resource(id, path)?;
@@ -177,20 +193,40 @@ fn read_snapshot(store: &Store, first: u16) -> Result<(Snapshot, Option<u16>), F
         let is_weighted = held.settings().strategy == Strategy::Weighted;
         let dimensions =
             if group.limited { group.dimensions.len() } else { usize::from(is_weighted) };
+        let is_unread = |anchor: &Held| {
+            !(first..id).contains(&anchor.id) && !anchors.contains_key(&anchor.id)
+        };
+        let anchor = together::anchor(store, &held)?.filter(is_unread);
+        if let Some(anchor) = &anchor {
+            usage.add(anchor, dimensions, seats);
+        }
+        // With `external` or `together`, the planner works on a copy and may plan twice.
+        if group.has_external || group.has_together {
+            usage.bytes += held.settings().partitions as usize * COPY_BYTES;
+        }
         if !usage.add(&held, dimensions, seats) && !resources.is_empty() {
             first_unread = Some(id);
             break;
         }
-        resources.push(read_stored(&held, dimensions.min(DIMENSIONS_MAX))?);
+        resources.push(read_stored(store, &held, dimensions.min(DIMENSIONS_MAX))?);
+        anchors.remove(&id);
+        anchors.extend(anchor.map(|anchor| (anchor.id, anchor)));
+    }
+
+    let count = resources.len();
+    for anchor in anchors.values() {
+        let dimensions = if group.limited { group.dimensions.len() } else { 0 };
+        resources.push(read_stored(store, anchor, dimensions.min(DIMENSIONS_MAX))?);
     }
 
     let has_pins = resources.iter().any(|stored| !stored.settings.pins.is_empty());
     let members = if has_pins { read_ids(store)? } else { Vec::new() };
-    Ok((Snapshot { group, roster: store.roster().to_vec(), members, resources }, first_unread))
+    let snapshot = Snapshot { group, roster: store.roster().to_vec(), members, resources };
+    Ok(Read { snapshot, count, first_unread })
 }
 
 /// Reads a resource with its partitions, and with its weights in the first dimensions.
-fn read_stored(held: &Held, dimensions: usize) -> Result<Stored, Failure> {
+fn read_stored(store: &Store, held: &Held, dimensions: usize) -> Result<Stored, Failure> {
     let mut settings = held.record.without_pins().map_err(damaged)?;
     settings.pins = held
         .record
@@ -217,7 +253,8 @@ fn read_stored(held: &Held, dimensions: usize) -> Result<Stored, Failure> {
             .map(|four| u32::from_le_bytes([four[0], four[1], four[2], four[3]]));
         weights.push(given.collect());
     }
-    Ok(Stored { id: held.id, settings, entries, weights })
+    let together = together::anchor_id(store, held)?;
+    Ok(Stored { id: held.id, settings, entries, weights, together })
 }
 
 /// Returns the ids of all members with their numbers.

@@ -8,15 +8,18 @@
 use quorate_guest::{Failure, Json, context, object, tree};
 use quorate_planner::{
     Rule,
-    layout::{Maintenance, PAGE_PARTITIONS, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel},
+    layout::{Maintenance, PAGE_PARTITIONS, PLANNER_MARK, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel},
 };
 
 use crate::{
+    external,
     loads::{self, Loads, Move},
+    origins,
     page::Page,
     parts::{self, PartEnd},
     rules,
     store::{self, CHANGE, Cost, Held, Lookup, Store},
+    together,
 };
 
 /// Number of plans that are stored for people to read.
@@ -34,6 +37,9 @@ const COMPLETING: Cost = Cost { fuel: 200_000, writes: 4 };
 /// What checking one change needs at most.
 const CHECKING: Cost = Cost { fuel: 40_000, writes: 0 };
 
+/// What finding and reading the anchor of a resource needs at most.
+const READING_ANCHOR: Cost = Cost { fuel: 200_000, writes: 0 };
+
 /// Fuel for writing a page beside its bytes, for deleting a guard, and for passing over a pin.
 const PAGE_FUEL: usize = 3_000;
 const GUARD_FUEL: usize = 5_000;
@@ -45,10 +51,10 @@ pub(crate) const TALLY_LENGTH: usize = 2 + Rule::ALL.len();
 /// The result of a proposal: partitions that were changed, that had changed before, and that were
 /// refused, by rule.
 #[derive(Debug, Default)]
-struct Outcome {
-    applied: u32,
-    outdated: u32,
-    refused: [u32; Rule::ALL.len()],
+pub(crate) struct Outcome {
+    pub(crate) applied: u32,
+    pub(crate) outdated: u32,
+    pub(crate) refused: [u32; Rule::ALL.len()],
 }
 
 /// The changes of one resource that keep the rules about single partitions, with their pages.
@@ -76,6 +82,10 @@ pub(crate) fn propose(bytes: &[u8]) -> Result<Json, Failure> {
             bytes.len()
         )));
     }
+    let (token, bytes) = match bytes.split_first_chunk::<9>() {
+        Some((&[PLANNER_MARK, ref token @ ..], rest)) => (Some(u64::from_le_bytes(*token)), rest),
+        _ => (None, bytes),
+    };
     let (part_end, bytes) = PartEnd::split_off(bytes);
     let wrong = |_| {
         Failure::bad_arguments(
@@ -87,22 +97,45 @@ pub(crate) fn propose(bytes: &[u8]) -> Result<Json, Failure> {
     proposal.changes.dedup_by_key(|change| (change.resource, change.partition));
 
     let mut store = Store::open(&proposal.group)?;
-    if proposal.last {
+    if proposal.last || store.record.head.has_together {
         store.reserved = COMPLETING;
     }
-    let outcome = apply(&mut store, &proposal.changes)?;
+    let origin = origin(&store, token, &proposal)?;
+    let outcome = apply(&mut store, &proposal.changes, origin)?;
 
-    store.record.head.more |= proposal.more;
-    outcome.add_to(&mut store.record.head.tally);
-    if proposal.last {
-        complete(&mut store, &proposal, part_end.unwrap_or_default())?;
+    // The elected planner adds up its pieces itself, because those of the built-in one can arrive
+    // in between.
+    if token.is_none() {
+        store.record.head.more |= proposal.more;
+        outcome.add_to(&mut store.record.head.tally);
+        if proposal.last {
+            complete(&mut store, &proposal, part_end.unwrap_or_default())?;
+        }
+    }
+    if store.record.head.has_together && outcome.applied > 0 {
+        store.want_built_in_plan("resources are kept together")?;
     }
     store.save()?;
     Ok(outcome.shown())
 }
 
+/// Returns the number under which partitions remember a plan, and checks the token of an elected
+/// planner.
+fn origin(store: &Store, token: Option<u64>, proposal: &Proposal) -> Result<u8, Failure> {
+    if let Some(token) = token {
+        let name = external::own_name(store, token)?;
+        return origins::number_of(store, &name, origins::PLANNERS_MAX);
+    }
+
+    // The cluster's leader proposes without a session.
+    if proposal.changes.is_empty() || context::session().is_err() {
+        return Ok(0);
+    }
+    origins::number_of(store, &proposal.cause, origins::CAUSES_MAX)
+}
+
 /// Applies the changes that keep the rules, as far as the run can afford it. They must be sorted.
-fn apply(store: &mut Store, changes: &[Retarget]) -> Result<Outcome, Failure> {
+fn apply(store: &mut Store, changes: &[Retarget], origin: u8) -> Result<Outcome, Failure> {
     let mut outcome = Outcome { outdated: changes.len() as u32, ..Outcome::default() };
     let needs_loads = store.record.head.limited && !changes.is_empty();
     let loads = if needs_loads { loads::counted(store)? } else { None };
@@ -128,7 +161,7 @@ fn apply(store: &mut Store, changes: &[Retarget]) -> Result<Outcome, Failure> {
     outcome.refused = checking.refused;
 
     let accepted = checking.accepted;
-    if !carry_out(store, accepted, verdicts, &mut outcome)? {
+    if !carry_out(store, accepted, verdicts, origin, &mut outcome)? {
         // The loads include the changes that were left out.
         loads::discard(store)?;
     }
@@ -142,6 +175,7 @@ fn carry_out(
     store: &mut Store,
     accepted: Vec<Accepted<'_>>,
     verdicts: Vec<Option<Rule>>,
+    origin: u8,
     outcome: &mut Outcome,
 ) -> Result<bool, Failure> {
     let mut verdicts = verdicts.into_iter();
@@ -157,6 +191,7 @@ fn carry_out(
                 }
 
                 store.change(&held, &mut page, change.partition, |store, entry| {
+                    entry.origin = origin;
                     entry.retarget(&change.targets);
                     entry.advance(&store.presence(), store.zxid);
                 })?;
@@ -188,6 +223,12 @@ impl<'a> Checking<'_, 'a> {
         let pins: Vec<(u32, &[u8])> = held.record.pins().collect();
 
         let settings = held.settings();
+        if settings.follows && !self.affords(READING_ANCHOR) {
+            return Ok(false);
+        }
+        let anchor = together::anchor(self.store, &held)?;
+        let mut anchor_page = None;
+
         let applying = change_fuel(settings.replicas, self.loads.is_some(), settings.apart.len());
         let mut pages: Vec<(Page, Vec<&Retarget>)> = Vec::new();
         let mut is_complete = true;
@@ -200,6 +241,7 @@ impl<'a> Checking<'_, 'a> {
             }
             if pages.last().is_none_or(|(page, _)| page.number != number) {
                 pages.push((Page::read(&held, number)?, Vec::new()));
+                anchor_page = anchor.as_ref().map(|held| Page::read(held, number)).transpose()?;
                 self.owed = self.owed + writing;
             }
             let Some((page, accepted)) = pages.last_mut() else { continue };
@@ -209,10 +251,14 @@ impl<'a> Checking<'_, 'a> {
                 continue;
             }
             let pin = rules::pinned_member(self.store, &pins, change.partition)?;
-            if let Err(rule) =
-                rules::check(self.store.roster(), settings, pin, &change.targets, &entry)
-            {
+            let roster = self.store.roster();
+            if let Err(rule) = rules::check(roster, settings, pin, &change.targets, &entry) {
                 self.refused[rule as usize] += 1;
+                continue;
+            }
+            let anchor = anchor_page.as_ref().map(|page| page.entry(change.partition));
+            if anchor.is_some_and(|anchor| !together::is_kept(roster, &anchor, &change.targets)) {
+                self.refused[Rule::Together as usize] += 1;
                 continue;
             }
 
@@ -262,7 +308,7 @@ fn complete(store: &mut Store, proposal: &Proposal, end: PartEnd) -> Result<(), 
     // The tally keeps its length, because otherwise all names in the record would have to move.
     let whole = Outcome::of(&store.record.head.tally);
     store.record.head.tally.fill(0);
-    if whole.applied + whole.outdated > 0 || whole.refused.iter().any(|count| *count > 0) {
+    if !whole.is_empty() {
         remember(store, &proposal.cause, &whole.shown())?;
     }
 
@@ -276,6 +322,9 @@ fn complete(store: &mut Store, proposal: &Proposal, end: PartEnd) -> Result<(), 
 
     if store.record.head.maintenance == Maintenance::Off {
         store.record.head.lost = 0;
+    }
+    if store.record.head.has_external {
+        store::discard(&store.child("step-in"))?;
     }
     store::discard(&format!("planning/{}", store.name))
 }
@@ -299,7 +348,12 @@ impl Outcome {
         }
     }
 
-    fn shown(&self) -> Json {
+    /// Returns whether the plan had no changes.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.applied == 0 && self.outdated == 0 && self.refused.iter().all(|count| *count == 0)
+    }
+
+    pub(crate) fn shown(&self) -> Json {
         let refused = Rule::ALL.iter().zip(self.refused).filter(|(_, count)| *count > 0);
         let mut refused: Vec<(String, Json)> = refused
             .map(|(rule, count)| (rule.name().to_owned(), u64::from(count).into()))
@@ -314,7 +368,7 @@ impl Outcome {
 }
 
 /// Stores the result of the plan, with its cause, before those of earlier ones.
-fn remember(store: &Store, cause: &str, outcome: &Json) -> Result<(), Failure> {
+pub(crate) fn remember(store: &Store, cause: &str, outcome: &Json) -> Result<(), Failure> {
     let mut plan = outcome.clone();
     plan.set("cause", shortened(cause));
     plan.set("zxid", store.zxid);
@@ -328,7 +382,7 @@ fn remember(store: &Store, cause: &str, outcome: &Json) -> Result<(), Failure> {
 }
 
 /// Returns as much of a cause as fits into [`CAUSE_MAX_BYTES`] when it is encoded.
-fn shortened(cause: &str) -> &str {
+pub(crate) fn shortened(cause: &str) -> &str {
     let mut bytes = 0;
     let is_beyond = |(_, character): &(usize, char)| {
         bytes += if matches!(character, '"' | '\\' | '\0'..='\u{1f}') {

@@ -10,7 +10,7 @@ use quorate_planner::layout::Names;
 
 use crate::{
     due::Due,
-    loads,
+    external, loads,
     store::{self, Cost, Store},
     work,
 };
@@ -43,6 +43,7 @@ fn delete_group(store: &Store) -> Result<(), Failure> {
 
     store.emit(&object([("event", "deleted".into())]));
     store::discard(&format!("planning/{}", store.name))?;
+    external::cancel_deadline(store)?;
     tree::set(&store.path, b"", None)?;
 
     if !continue_group(&store.name, POSTPONING)? {

@@ -1,4 +1,4 @@
-//! Resources and settings: `create`, `configure`, `weigh`, `pin`, `freeze` and `maintenance`.
+//! Resources and settings: `create`, `configure`, `pin`, `freeze` and `maintenance`.
 //!
 //! Not here: which members get the partitions, and `delete` (`removal.rs`).
 
@@ -9,18 +9,18 @@ use quorate_planner::{
 };
 
 use crate::{
-    loads,
+    external, loads,
     members::{self, ZONES},
     names,
     page::page_path,
     propose::TALLY_LENGTH,
     removal::still_deleting,
-    request::List,
     store::{self, Cost, Held, Store, damaged},
+    together,
 };
 
 /// Maximum number of partitions of one resource.
-const PARTITIONS_MAX: u64 = 32_768;
+pub(crate) const PARTITIONS_MAX: u64 = 32_768;
 
 /// Maximum size of all pages of one resource, in bytes. One plan must have room for them.
 const PAGES_MAX_BYTES: usize = 900_000;
@@ -40,19 +40,17 @@ const APART_MAX: usize = 16;
 const PINS_MAX: usize = 1_024;
 const PINS_MAX_BYTES: usize = 24 * 1024;
 
-/// The weights in one `weigh`.
-pub(crate) const WEIGHTS: List = List {
-    field: "weights",
-    row: None,
-    limit: 4_096,
-    content: "integers up to 4294967295, one for each partition",
-};
-
 /// Default time for a leader to release a partition, in ms.
 const HANDOVER_MS: u64 = 30_000;
 
 /// Maximum of this time, in ms: one day.
 const HANDOVER_MAX_MS: u64 = 24 * 3600 * 1000;
+
+/// Minimum time for a member to confirm an order, in ms. Clients check it once in a second.
+const CONFIRM_MIN_MS: u64 = 1_000;
+
+/// The strategy with which a program of the user plans.
+const EXTERNAL: &str = "external";
 
 const STRATEGIES: [(&str, Strategy); 4] = [
     ("range", Strategy::Range),
@@ -62,8 +60,11 @@ const STRATEGIES: [(&str, Strategy); 4] = [
 ];
 
 /// Returns the name of a strategy, as users write it.
-pub(crate) fn strategy_name(strategy: Strategy) -> &'static str {
-    STRATEGIES.iter().find(|(_, known)| *known == strategy).map_or("", |(name, _)| name)
+pub(crate) fn strategy_name(settings: &Settings) -> &'static str {
+    if settings.external {
+        return EXTERNAL;
+    }
+    STRATEGIES.iter().find(|(_, known)| *known == settings.strategy).map_or("", |(name, _)| name)
 }
 
 /// Takes the required argument `partition`.
@@ -104,9 +105,12 @@ fn take(
     }
 
     if let Some(name) = args.text("strategy")? {
-        let found = STRATEGIES.iter().find(|(known, _)| *known == name);
+        settings.external = name == EXTERNAL;
+        store.record.head.has_external |= settings.external;
+        let built_in = if settings.external { "sticky" } else { &name };
+        let found = STRATEGIES.iter().find(|(known, _)| *known == built_in);
         let unknown = || {
-            let names: Vec<&str> = STRATEGIES.iter().map(|(name, _)| *name).collect();
+            let names: Vec<&str> = STRATEGIES.iter().map(|(name, _)| *name).chain([EXTERNAL]).collect();
             Failure::bad_arguments(format!("no strategy `{name}`: there are {}", names.join(", ")))
         };
         settings.strategy = found.ok_or_else(unknown)?.1;
@@ -125,10 +129,11 @@ fn take(
         settings.spread_soft = soft.as_bool().ok_or_else(wrong)?;
     }
 
-    for (field, bits) in [("tags", &mut settings.tags), ("near", &mut settings.near)] {
-        if let Some(tags) = args.json(field) {
-            *bits = names::tag_bits(store, field, &tags)?;
-        }
+    if let Some(tags) = args.json("tags") {
+        settings.tags = names::tag_bits(store, "tags", &tags, settings.near)?;
+    }
+    if let Some(tags) = args.json("near") {
+        settings.near = names::tag_bits(store, "near", &tags, settings.tags)?;
     }
 
     if let Some(max) = args.number("member-max", 0..=u64::from(u32::MAX))? {
@@ -201,7 +206,48 @@ fn states(states: &Json) -> Result<Vec<(String, u8)>, Failure> {
     Ok(states)
 }
 
-fn take_group(args: &mut Args, group: &mut Group) -> Result<(), Failure> {
+/// Applies `together` if it is given, and returns it.
+fn take_together(
+    store: &mut Store,
+    args: &mut Args,
+    name: &str,
+    settings: &mut Settings,
+) -> Result<Option<String>, Failure> {
+    let Some(anchor) = args.text("together")? else { return Ok(None) };
+    settings.follows = !anchor.is_empty();
+    if settings.follows {
+        together::check(store, (name, settings), &anchor)?;
+        store.record.head.has_together = true;
+    }
+    Ok(Some(anchor))
+}
+
+/// Applies the time limits that are given.
+fn take_time_limits(store: &Store, args: &mut Args) -> Result<(), Failure> {
+    let step_in_ms = args.number("step-in-ms", 0..=HANDOVER_MAX_MS)?;
+    let confirm_ms = args.number("confirm-ms", 0..=HANDOVER_MAX_MS)?;
+    if let Some(ms) = confirm_ms.filter(|ms| (1..CONFIRM_MIN_MS).contains(ms)) {
+        return Err(Failure::bad_arguments(format!(
+            "`confirm-ms` is at least {CONFIRM_MIN_MS}, or 0 for no limit, not {ms}"
+        )));
+    }
+    if step_in_ms.is_none() && confirm_ms.is_none() {
+        return Ok(());
+    }
+
+    let mut limits = store.time_limits()?;
+    if step_in_ms.is_some_and(|ms| ms != limits.step_in_ms) {
+        external::cancel_deadline(store)?;
+    }
+    limits.step_in_ms = step_in_ms.unwrap_or(limits.step_in_ms);
+    limits.confirm_ms = confirm_ms.unwrap_or(limits.confirm_ms);
+    store::put(&store.child("times"), &limits.encode())
+}
+
+fn take_group(store: &mut Store, args: &mut Args) -> Result<(), Failure> {
+    take_time_limits(store, args)?;
+
+    let group = &mut store.record.head;
     if let Some(ms) = args.number("handover-ms", 1..=HANDOVER_MAX_MS)? {
         group.handover_ms = ms;
     }
@@ -255,13 +301,15 @@ pub(crate) fn create(name: &str, args: &mut Args, config: Option<Json>) -> Resul
     let mut settings =
         Settings { replicas: 1, strategy: Strategy::Sticky, states, ..Settings::default() };
     take(&mut store, args, config, &mut settings)?;
-    take_group(args, &mut store.record.head)?;
+    take_group(&mut store, args)?;
     args.need("partitions", Some(settings.partitions).filter(|count| *count > 0))?;
     check_size(&settings)?;
+    let anchor = take_together(&mut store, args, &resource, &mut settings)?;
 
     names::add_resource(&mut store, &resource)?;
     tree::create(&path, &settings.encode(), Lifetime::Persistent)?;
     tree::create(&format!("{path}/p"), b"", Lifetime::Persistent)?;
+    anchor.map_or(Ok(()), |anchor| together::write(&path, &anchor))?;
     store.want_plan(&format!("{resource} was created"))?;
     changed(store, &resource)
 }
@@ -278,7 +326,7 @@ fn check_size(settings: &Settings) -> Result<(), Failure> {
     Ok(())
 }
 
-fn changed(store: Store, resource: &str) -> Result<Json, Failure> {
+pub(crate) fn changed(store: Store, resource: &str) -> Result<Json, Failure> {
     store.emit(&object([("event", "configured".into()), ("resource", resource.into())]));
     store.save()?;
     Ok(object([]))
@@ -289,7 +337,7 @@ pub(crate) fn configure(
     args: &mut Args,
     config: Option<Json>,
 ) -> Result<Json, Failure> {
-    take_group(args, &mut store.record.head)?;
+    take_group(&mut store, args)?;
     let Some(name) = args.text("resource")? else {
         if config.is_some() {
             return Err(Failure::bad_arguments("unknown argument `config`"));
@@ -302,6 +350,20 @@ pub(crate) fn configure(
     let mut settings = held.record.without_pins().map_err(damaged)?;
     take(&mut store, args, config, &mut settings)?;
     check_size(&settings)?;
+
+    let before = held.settings();
+    let is_resized =
+        settings.partitions != before.partitions || settings.replicas != before.replicas;
+    match take_together(&mut store, args, &name, &mut settings)? {
+        Some(_) if settings.follows && held.record.pin_count() > 0 => return Err(no_pins(&name)),
+        Some(anchor) => together::write(&held.path, &anchor)?,
+        None => {
+            if let Some(anchor) = together::anchor_name(&held)?.filter(|_| is_resized) {
+                together::check(&store, (&name, &settings), &anchor)?;
+            }
+        }
+    }
+
     tree::set(&held.path, &held.record.encode_with(&settings), None)?;
     if settings.replicas != held.settings().replicas {
         resize(&store, &held, &settings)?;
@@ -340,38 +402,6 @@ fn resize(store: &Store, held: &Held, settings: &Settings) -> Result<(), Failure
     Ok(())
 }
 
-pub(crate) fn weigh(mut store: Store, args: &mut Args, weights: &[u64]) -> Result<Json, Failure> {
-    let name = args.key("resource")?;
-    let held = store.resource(&name)?;
-    let dimension = args.text("dimension")?.unwrap_or_else(|| "load".into());
-    let dimension = names::dimension(&mut store, &dimension)?;
-    let first = args.number("first", 0..=PARTITIONS_MAX)?.unwrap_or_default() as usize;
-    let partitions = held.settings().partitions as usize;
-    if first + weights.len() > partitions {
-        check_partition(&held, (first + weights.len() - 1) as u32)?;
-    }
-
-    // Partitions without a given weight keep the weight that they had without a list.
-    let path = loads::weights_path(&held, dimension);
-    let mut bytes = tree::find(&path)?.map(|node| node.data).unwrap_or_default();
-    let missing = partitions.saturating_sub(bytes.len() / 4);
-    let defaults = u32::from(dimension == 0).to_le_bytes().repeat(missing);
-    if bytes.is_empty() {
-        bytes = defaults;
-    } else {
-        bytes.extend_from_slice(&defaults);
-    }
-
-    for (stored, weight) in bytes[4 * first..].chunks_exact_mut(4).zip(weights) {
-        stored.copy_from_slice(&u32::try_from(*weight).map_err(|_| WEIGHTS.wrong())?.to_le_bytes());
-    }
-    store::put(&path, &bytes)?;
-    loads::discard_dimension(&store, dimension)?;
-
-    store.want_plan(&format!("{name} has other weights"))?;
-    changed(store, &name)
-}
-
 pub(crate) fn pin(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     let name = args.key("resource")?;
     let id = args.text("id")?;
@@ -380,6 +410,9 @@ pub(crate) fn pin(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     check_partition(&held, partition)?;
     if let Some(id) = &id {
         members::member(&store, id)?;
+        if held.settings().follows {
+            return Err(no_pins(&name));
+        }
         check_room_for_pin(&held, partition, id)?;
     }
 
@@ -390,6 +423,12 @@ pub(crate) fn pin(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     };
     store.want_plan(&cause)?;
     changed(store, &name)
+}
+
+fn no_pins(follower: &str) -> Failure {
+    Failure::bad_arguments(format!(
+        "`{follower}` can't have pins and be together with another resource; pin the other one"
+    ))
 }
 
 /// Checks the limits on the pins of a resource. Above them, a pin can still go to an id that isn't

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use quorate_guest::{Failure, Json, Lifetime, Zxid, context, events, tree};
 use quorate_planner::layout::{
     Entry, GroupRecord, Malformed, Names, PAGE_PARTITIONS, Presence, Settings, SettingsRecord,
-    delta_head, entry_bytes, presence,
+    TimeLimits, delta_head, entry_bytes, presence,
 };
 
 use crate::{
     due::{self, Due},
-    guards,
+    external, guards,
     page::Page,
     sweep::{self, Position},
     work,
@@ -160,6 +160,11 @@ pub(crate) fn discard(path: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Returns the data of a znode, which are empty if it doesn't exist.
+pub(crate) fn data_of(path: &str) -> Result<Vec<u8>, Failure> {
+    Ok(tree::find(path)?.map(|node| node.data).unwrap_or_default())
+}
+
 /// Returns the size of a znode's data, or 0 if it doesn't exist.
 pub(crate) fn size_of(path: &str) -> Result<usize, Failure> {
     Ok(tree::exists(path)?.map_or(0, |stat| stat.data_length as usize))
@@ -282,6 +287,14 @@ impl Store {
     /// Requests a plan because members or rules have changed. Plans for the earlier state don't
     /// complete the request.
     pub(crate) fn want_plan(&mut self, cause: &str) -> Result<(), Failure> {
+        if self.record.head.has_external {
+            external::request(self, cause)?;
+        }
+        self.want_built_in_plan(cause)
+    }
+
+    /// Does the same without a request to the external planner.
+    pub(crate) fn want_built_in_plan(&mut self, cause: &str) -> Result<(), Failure> {
         self.record.head.inputs = self.zxid;
         self.mark(cause)
     }
@@ -404,6 +417,16 @@ impl Store {
             tree::set(&self.path, &record, None)?;
         }
         Ok(())
+    }
+
+    /// Returns the path of one of the group's znodes.
+    pub(crate) fn child(&self, name: &str) -> String {
+        [&self.path, "/", name].concat()
+    }
+
+    /// Returns the time limits of the group.
+    pub(crate) fn time_limits(&self) -> Result<TimeLimits, Failure> {
+        Ok(TimeLimits::decode(&data_of(&self.child("times"))?))
     }
 
     /// Sends an event to the group's clients.

@@ -13,11 +13,13 @@ use quorate_planner::{
 };
 
 use crate::{
+    external, late,
     listing::{Listing, write_name, write_number},
     members::{ZONES, shown_path, with_fields},
     page::Page,
     resources::strategy_name,
     store::{self, Held, Store, damaged},
+    together,
 };
 
 /// Fuel for listing one name, one member, and one partition with the ids of all its members, at
@@ -27,7 +29,7 @@ const MEMBER_FUEL: usize = 200_000;
 const PARTITION_FUEL: usize = 650_000;
 
 /// Fuel that the query `group` needs after the names of the resources.
-const GROUP_FUEL: usize = 100_000;
+const GROUP_FUEL: usize = 200_000;
 
 /// Maximum number of partitions in one answer.
 const PARTITIONS_MAX: u64 = 50;
@@ -98,12 +100,20 @@ pub(crate) fn group(store: &Store, args: &mut Args) -> Result<Json, Failure> {
     answer.set("lost-max", group.lost_max);
     answer.set("planning", planning.map(|node| String::from_utf8_lossy(&node.data).into_owned()));
     answer.set("plans", plans);
+
+    let limits = store.time_limits()?;
+    answer.set("step-in-ms", limits.step_in_ms);
+    answer.set("confirm-ms", limits.confirm_ms);
+    answer.set("overdue-releases", late::overdue_releases(store)?);
+    external::describe(store, &mut answer)?;
     Ok(answer)
 }
 
 pub(crate) fn members(store: &Store, args: &mut Args) -> Result<Json, Failure> {
     let (mut after, limit) = page(args)?;
     let folder = format!("{}/n", store.path);
+
+    let is_any_late = late::is_any_late(store)?;
 
     let mut listing = Listing::new("members");
     for _ in 0..limit {
@@ -115,11 +125,15 @@ pub(crate) fn members(store: &Store, args: &mut Args) -> Result<Json, Failure> {
         };
 
         let seat = Seat::read(store.roster(), member.name.parse().unwrap_or_default());
-        let state = format!(
+        let mut state = format!(
             r#""drained":{},"present":{},"#,
             seat.standing == Some(Standing::Drained),
             !seat.away
         );
+        if is_any_late {
+            let orders = late::unconfirmed(store, &decoded_id(&member.node.data))?;
+            state += &format!(r#""unconfirmed":{orders},"#);
+        }
         listing.push(&with_fields(&state, &member.node.data));
         after = Some(member.name);
     }
@@ -151,7 +165,7 @@ pub(crate) fn resource(store: &Store, args: &mut Args) -> Result<Json, Failure> 
         ("id", u64::from(held.id).into()),
         ("partitions", settings.partitions.into()),
         ("replicas", u64::from(settings.replicas).into()),
-        ("strategy", strategy_name(settings.strategy).into()),
+        ("strategy", strategy_name(&settings).into()),
         ("spread", spread.into()),
         ("spread-soft", settings.spread_soft.into()),
         ("frozen", settings.frozen.into()),
@@ -160,6 +174,7 @@ pub(crate) fn resource(store: &Store, args: &mut Args) -> Result<Json, Failure> 
         ("member-max", settings.member_max.into()),
         ("tolerance", settings.tolerance.into()),
         ("apart", if apart.is_empty() { Json::Null } else { apart.into() }),
+        ("together", together::anchor_name(&held)?.into()),
         ("pins", pins(&held)),
         ("states", states.collect::<Vec<_>>().into()),
         (
@@ -206,6 +221,12 @@ pub(crate) fn id_in(member: &[u8]) -> Option<&[u8]> {
     };
     let end = member.get(start + 1..)?.iter().position(is_end)?;
     Some(&member[start..start + end + 2])
+}
+
+/// Returns the id in a member's JSON.
+pub(crate) fn decoded_id(member: &[u8]) -> String {
+    let id = id_in(member).and_then(|id| Json::decode(id).ok());
+    id.as_ref().and_then(Json::as_text).unwrap_or_default().to_owned()
 }
 
 impl Ids<'_> {

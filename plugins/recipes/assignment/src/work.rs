@@ -10,7 +10,7 @@ use quorate_guest::{Child, Failure, Lifetime, TreeError, agenda, context, timers
 
 use crate::{
     due::{self, Due},
-    handover, loads, loss, removal,
+    external, handover, loads, loss, removal,
     store::{self, Cost, Store},
     sweep,
 };
@@ -46,7 +46,7 @@ enum Kind {
 impl Kind {
     fn of(what: &Due) -> Kind {
         match what {
-            Due::Grace { .. } | Due::Sweep { .. } => Kind::Member,
+            Due::Grace { .. } | Due::Sweep { .. } | Due::StepIn { .. } => Kind::Member,
             Due::Release { .. } => Kind::Release,
             Due::Removal { .. } => Kind::Removal,
         }
@@ -207,6 +207,7 @@ fn handle_items(store: &mut Store, kind: Kind) -> Result<(), Failure> {
         match Due::decode(&item.node.data) {
             Some(Due::Grace { id, .. }) => loss::time_is_over(store, &id, name)?,
             Some(Due::Sweep { number, renewed, .. }) => loss::adopt_sweep(store, number, renewed),
+            Some(Due::StepIn { .. }) => external::time_is_over(store, name)?,
             Some(Due::Release { group, partitions }) => {
                 let partitions = handover::overdue(store, partitions)?;
                 if !partitions.is_empty() {

@@ -13,6 +13,7 @@
 //! also after it was returned; takers and putters are served in order. Not here: exactly-once work.
 //! If a taker fails after its work and before its acknowledgement, another one gets the item.
 
+mod backlog;
 mod methods;
 mod state;
 
@@ -49,11 +50,13 @@ const METHODS: &[Method] = &[
     ),
     Method::call("revive", "key, id -> {}; a dead letter is an item again"),
     Method::call("drop", "key, id -> {}; a dead letter is forgotten"),
+    Method::call("purge", "key, next?, up-to? -> purged, up-to, next?; ready and delayed items"),
     Method::call("delete", "key -> {}; only an empty queue"),
     Method::query(
         "stats",
         "key -> ready, delayed, in-flight, dead, dead-dropped, takers, putters and the settings",
     ),
+    Method::query("peek", "key, after?, limit? -> items, next?; the ready items, in order"),
     Method::query("dead-letters", "key, after?, limit? -> items, next?"),
 ];
 
@@ -143,6 +146,7 @@ impl Recipe for Queue {
             "configure" => methods::configure(&queue, &name, args),
             "revive" => methods::revive(&queue, args),
             "drop" => methods::drop_dead_letter(&queue, args),
+            "purge" => backlog::purge(&queue, args),
             "delete" => methods::delete(&queue, &name),
             _ => Err(Failure::unknown_method(method)),
         }
@@ -176,6 +180,7 @@ impl Recipe for Queue {
                     ("retry-delay-max-ms", queue.retry_delay_max.into()),
                 ]))
             }
+            "peek" => backlog::peek(&queue, args),
             "dead-letters" => {
                 let after = args.text("after")?;
                 let limit = args.number("limit", 1..=100)?.unwrap_or(10) as u32;

@@ -232,7 +232,8 @@ pub(crate) fn delete(queue: &QueueState, name: &str) -> Result<Outcome, Failure>
         match tree::delete(&queue.folder(folder), None) {
             Err(TreeError::NotEmpty) => {
                 return Err(Failure::conflict(format!(
-                    "the queue `{name}` is in use; `stats` shows by what"
+                    "the queue `{name}` is in use: it has items, dead letters or waiting clients; \
+                     `purge` removes the items"
                 )));
             }
             other => other?,

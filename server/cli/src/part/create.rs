@@ -24,6 +24,9 @@ pub struct Create {
     /// Number of partitions. It can be increased later, but not decreased.
     #[arg(long, value_name = "N")]
     partitions: u32,
+    /// Succeed without a change if the resource exists.
+    #[arg(long)]
+    if_absent: bool,
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
@@ -50,7 +53,8 @@ pub struct Settings {
     /// Number of replicas of each partition; by default 1.
     #[arg(long, value_name = "N")]
     replicas: Option<u8>,
-    /// How members are chosen: sticky (the default), weighted, range or round-robin.
+    /// How members are chosen: sticky (the default), weighted, range, round-robin, or external for
+    /// a planner of your own.
     #[arg(long)]
     strategy: Option<String>,
     /// Place the replicas of a partition in different zones of this level: region, zone, rack or
@@ -77,8 +81,12 @@ pub struct Settings {
     /// Resources of the group that must not be on the same member as this one, separated by commas.
     #[arg(long, value_name = "RESOURCES", value_delimiter = ',')]
     apart: Option<Vec<String>>,
-    /// Names of the replica states with the number of replicas in each, instead of
-    /// leader=1,follower=7. The first state must have 1.
+    /// Keep each partition on the members that have the partition with the same number of this
+    /// resource; '' for none.
+    #[arg(long, value_name = "RESOURCE")]
+    together: Option<String>,
+    /// Names of the replica states with the number of replicas in each, instead of one leader and
+    /// followers. The first state must have 1.
     #[arg(long, value_name = "NAME=N", value_delimiter = ',', value_parser = state)]
     states: Option<Vec<(String, u8)>>,
     /// Data for the application about the resource: JSON or text; - reads standard input.
@@ -99,6 +107,14 @@ pub struct GroupFlags {
     /// 0: never.
     #[arg(long, value_name = "N")]
     lost_max: Option<u32>,
+    /// Setting of the group: how long partitions without an owner wait for an external planner,
+    /// before the built-in one assigns them; by default 10s.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    step_in: Option<Duration>,
+    /// Setting of the group: a member that hasn't confirmed an order after this time is expelled;
+    /// at least 1s, by default 0s: never.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    confirm_within: Option<Duration>,
 }
 
 /// Arguments of `weigh`.
@@ -159,6 +175,7 @@ impl Settings {
             member_max: self.member_max,
             tolerance: self.tolerance,
             apart: names(self.apart),
+            together: self.together,
             states: self.states,
             config,
         })
@@ -167,31 +184,42 @@ impl Settings {
 
 impl GroupFlags {
     fn read(&self) -> Option<GroupSettings> {
-        let handover_ms =
-            self.handover.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-        let moves_max = self.moves_max;
-        let lost_max = self.lost_max;
-        let settings =
-            GroupSettings { handover_ms, moves_max, lost_max, ..GroupSettings::default() };
+        let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let settings = GroupSettings {
+            handover_ms: self.handover.map(to_ms),
+            moves_max: self.moves_max,
+            lost_max: self.lost_max,
+            step_in_ms: self.step_in.map(to_ms),
+            confirm_ms: self.confirm_within.map(to_ms),
+            ..GroupSettings::default()
+        };
         Some(settings).filter(|settings| *settings != GroupSettings::default())
     }
 }
 
 pub(super) async fn create(globals: &Globals, args: Create) -> Outcome {
-    let Create { target, partitions, settings, group } = args;
+    let Create { target, partitions, if_absent, settings, group } = args;
     let settings = settings.read(Some(partitions))?;
     let name = target.name.clone();
     let resource = name.resource.as_deref().unwrap_or(&name.group);
 
-    write(globals, &target.instance, &name.group, async |assignment| {
-        assignment.create(resource, &settings).await?;
+    let is_created = write(globals, &target.instance, &name.group, async |assignment| {
+        if !if_absent {
+            assignment.create(resource, &settings).await?;
+        } else if !assignment.create_if_absent(resource, &settings).await? {
+            return Ok(false);
+        }
         if let Some(settings) = group.read() {
             assignment.configure_group(&settings).await?;
         }
-        Ok(())
+        Ok(true)
     })
     .await?;
 
+    if !is_created {
+        globals.output().remark(&format!("{}/{resource} exists; nothing is changed", name.group));
+        return Ok(());
+    }
     let next = format!("members join with `quorate part join {} --id NAME -- COMMAND`", name.group);
     globals
         .output()

@@ -58,6 +58,7 @@ pub fn members(state: &TableState) -> Vec<Value> {
             "state": condition,
             "leads": leads.get(&member.number).unwrap_or(&0),
             "replicas": replicas.get(&member.number).unwrap_or(&0),
+            "unconfirmed": (member.unconfirmed > 0).then_some(member.unconfirmed),
             "capacity": member.capacity.unwrap_or(1),
             "max": member.max,
             "region": member.region,
@@ -116,6 +117,8 @@ pub fn violation(state: &TableState, violation: &Violation) -> Value {
             Rule::Tags => "each partition wants so many members; available are those with the tags",
             Rule::Apart => "each partition wants so many members; available are those without the \
                 other resource",
+            Rule::Together => "the other resource must exist, have the same replicas and at least \
+                as many partitions, and not be together with a third",
             Rule::Pin => "the member that leads by its pin cannot take the partition",
         },
     })
@@ -211,6 +214,19 @@ fn obstacle(state: &TableState, obstacle: Obstacle) -> String {
     }
 }
 
+/// Describes what has chosen the members of a partition, unless that was the balance.
+fn chooser(state: &TableState, stored: &Stored, entry: &Entry) -> Option<String> {
+    if let Some(anchor) = stored.together.filter(|anchor| *anchor != u16::MAX) {
+        return Some(format!("the rule `together` with {}", state.name_of(anchor)));
+    }
+    match state.plan_name(entry.origin).filter(|name| !name.is_empty()) {
+        Some(name) => Some(format!("the plan `{name}`")),
+        None if entry.origin != 0 => Some("the plan of a client".into()),
+        None if stored.settings.external && entry.epoch > 0 => Some("the built-in planner".into()),
+        None => None,
+    }
+}
+
 /// Returns why a partition is where it is, and why it is not somewhere else; `None` if there is no
 /// such partition.
 pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option<Value> {
@@ -221,18 +237,28 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
 
     let is_assignable =
         || explanation.others.iter().any(|other| matches!(other.obstacle, Obstacle::None));
+    let chooser = chooser(state, stored, &entry);
+    let because = |why: Why| match (&chooser, why) {
+        (Some(chooser), Why::Balance | Why::Near | Why::Alone) => format!("{chooser} has chosen it"),
+        _ => reason(why).to_owned(),
+    };
+    let not_because = |hindrance: Obstacle| match (&chooser, hindrance) {
+        (Some(chooser), Obstacle::None) => format!("{chooser} has not chosen it"),
+        _ => obstacle(state, hindrance),
+    };
+
     let place = |place: usize| stored.settings.state(place);
     let owners = explanation.owners.iter().enumerate().map(|(at, owner)| {
         let member = (owner.member != NOBODY).then(|| state.id_of(owner.member));
         json!({
-            "state": place(at), "member": member, "because": reason(owner.why),
+            "state": place(at), "member": member, "because": because(owner.why),
             "replicas": owner.replicas, "leads": owner.leads,
         })
     });
     let others = explanation.others.iter().map(|other| {
         json!({
             "other_member": state.id_of(other.member),
-            "not_because": obstacle(state, other.obstacle),
+            "not_because": not_because(other.obstacle),
             "replicas": other.replicas, "leads": other.leads,
         })
     });
@@ -256,6 +282,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
         "epoch": id(entry.epoch),
         "condition": condition(state, &entry, is_assignable),
         "held_back": held_back,
+        "plan": state.plan_name(entry.origin),
         "members": owners.collect::<Vec<_>>(),
         "others": others.collect::<Vec<_>>(),
     }))

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Assignment, pieces,
     table::{Table, TableState},
+    watchdog::{Watchdog, Watched},
 };
 use crate::{
     recipes::{Args, Guard, Loss, Payload, check_key, guard::Grant, payload},
@@ -46,12 +47,13 @@ pub struct Joining {
 /// others confirm them.
 #[derive(Debug)]
 pub struct Membership {
-    assignment: Assignment,
+    pub(super) assignment: Assignment,
     id: String,
-    number: u16,
+    pub(super) number: u16,
     guard: Guard,
     table: Table,
     work: Mutex<Work>,
+    watchdog: Watchdog,
     returned: bool,
 }
 
@@ -70,7 +72,7 @@ struct LastOrder {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
+pub(super) enum Role {
     Leader,
     /// The leader that was asked to release it.
     Releasing,
@@ -186,7 +188,8 @@ impl Joining {
     }
 
     /// How long the group waits for its return after its session has ended; at most a day. A
-    /// restart within this time moves nothing.
+    /// restart within this time moves nothing. A grace period implies
+    /// [`takeover`](Joining::takeover), because the session of a killed process lasts for a while.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self
@@ -218,8 +221,16 @@ impl Joining {
         let (guard, granted) = grant.obtain(limit).await?;
         let number = granted.number.unwrap_or_default();
         let returned = granted.returned;
-        let member =
-            Membership { assignment, id, number, guard, table, work: Mutex::default(), returned };
+        let watchdog = Watchdog::start(Watched {
+            assignment: assignment.clone(),
+            id: id.clone(),
+            number,
+            token: guard.token(),
+            session: guard.session(),
+            table: table.clone(),
+        });
+        let work = Mutex::default();
+        let member = Membership { assignment, id, number, guard, table, work, watchdog, returned };
 
         if returned {
             member.wait_for_fences_of_predecessor().await;
@@ -287,6 +298,11 @@ impl Membership {
         &self.guard
     }
 
+    /// Returns a receiver of the number of orders that have been unconfirmed for some seconds.
+    pub fn late_orders(&self) -> tokio::sync::watch::Receiver<usize> {
+        self.watchdog.late()
+    }
+
     /// Returns the next order; `None` if the client's runtime has shut down. Dropping the future
     /// loses nothing.
     ///
@@ -324,8 +340,9 @@ impl Membership {
     }
 
     /// Confirms that an order was carried out. Returns `false` if the order is no longer valid;
-    /// then another one follows. The group waits only for releases and for followers that acquire;
-    /// confirming other orders does nothing.
+    /// then another one follows. The group waits only for releases and for followers that acquire.
+    /// Confirming other orders needs no request, but a member that doesn't confirm them counts as
+    /// hanging, and is expelled after the group's `confirm_ms`.
     pub async fn confirm(&self, order: &Order) -> Result<bool> {
         Ok(self.confirm_all(std::slice::from_ref(order)).await? == 1)
     }
@@ -342,6 +359,10 @@ impl Membership {
                 let Some(id) = table.resource(&order.resource).map(|stored| stored.id) else {
                     continue;
                 };
+                if order.kind != OrderKind::Lost {
+                    let stage = (order.epoch.0, order.kind == OrderKind::Release);
+                    self.watchdog.note_confirmed((id, order.partition), stage);
+                }
                 match work
                     .last_orders
                     .get(&(id, order.partition))
@@ -463,7 +484,8 @@ impl Membership {
     }
 
     /// Leaves the group: its partitions go to other members at once. To give them up one by one,
-    /// drain the member first.
+    /// [drain](Membership::drain) it first. A member with a grace period that isn't drained keeps
+    /// its place for that time, so that a restart moves nothing.
     pub async fn leave(self) -> Result<()> {
         self.guard.release().await
     }
@@ -477,7 +499,7 @@ impl Membership {
 /// Returns the role of a member for a partition, from the partition's entry. A partition that was
 /// led under the member's id before it joined was led by another process; the table may still show
 /// that for a moment.
-fn role_of(entry: &Entry, (number, token): (u16, Zxid)) -> Option<Role> {
+pub(super) fn role_of(entry: &Entry, (number, token): (u16, Zxid)) -> Option<Role> {
     if entry.leader() == Some(number) {
         if entry.epoch < token.0 {
             return None;

@@ -20,12 +20,18 @@
 //! ```
 //!
 //! Clients that send work to partitions use a [`Table`] (`table.rs`); members get [`Order`]s
-//! (`member.rs`). Not here: what a partition means to the application.
+//! (`member.rs`); [`Assignment::plan_with`] runs a planner of your own (`planning.rs`). Not here:
+//! what a partition means to the application.
 
+mod difference;
 mod member;
+mod operations;
 mod pieces;
+mod planning;
+mod problem;
 mod settings;
 mod table;
+mod watchdog;
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -40,6 +46,8 @@ use crate::{
 };
 
 pub use member::{Joining, Membership, Order, OrderKind};
+pub use planning::{PlannerError, PlannerOptions};
+pub use problem::{Placement, Plan, Problem, ResourceProblem};
 /// What planners work with: the stored layout, problems and plans.
 pub use quorate_planner as planner;
 pub use settings::{GroupSettings, Offset, PlanRecord, ResourceInfo, ResourceSettings};
@@ -105,10 +113,28 @@ pub struct Member {
     /// How long the group waits for its return after its session has ended, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_ms: Option<u64>,
+    /// Number of orders that it has left unconfirmed for some seconds. A [`Table`] doesn't have it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unconfirmed: u64,
 }
 
 fn default_true() -> bool {
     true
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// Adds the remedy to an error about something that an older version of the recipe doesn't have.
+fn explain_old_recipe(error: Error) -> Error {
+    let is_unknown = error.code() == Code::UnknownMethod
+        || error.detail().contains("unknown argument")
+        || error.detail().contains("no strategy `external`");
+    if is_unknown {
+        return error.with_remark("this version of the recipe is too old; upgrade its instance");
+    }
+    error
 }
 
 impl Client {
@@ -145,7 +171,7 @@ impl Assignment {
     }
 
     async fn call(&self, method: &str, args: Args) -> Result<()> {
-        self.instance.call(method, args).await.map(drop)
+        self.instance.call(method, args).await.map(drop).map_err(explain_old_recipe)
     }
 
     /// Names of all groups.
@@ -298,7 +324,8 @@ impl Assignment {
         self.commit_with(self.of(resource)?, offsets).await
     }
 
-    /// As [`Assignment::commit`], but also accepts lower offsets.
+    /// As [`Assignment::commit`], but also accepts lower offsets. If this client isn't the owner,
+    /// the partitions get new epochs, as with [`Assignment::set_offsets`].
     pub async fn rewind(&self, resource: &str, offsets: &[(u32, u64, u64)]) -> Result<()> {
         self.commit_with(self.of(resource)?.with("rewind", true), offsets).await
     }
@@ -323,16 +350,7 @@ impl Assignment {
     /// Stores the end offsets of partitions, from which the lag is computed. An end offset never
     /// goes back.
     pub async fn ends(&self, resource: &str, ends: &[(u32, u64)]) -> Result<()> {
-        let args = self.of(resource)?;
-        let mut ends = ends.to_vec();
-        ends.sort_by_key(|(partition, _)| *partition);
-        let pieces =
-            pieces::by_partition(ends.iter().map(|(partition, _)| *partition), OFFSETS_PIECE);
-
-        let report = |piece: Range<usize>| {
-            self.call("ends", args.clone().with_json("offsets", &&ends[piece]))
-        };
-        pieces::send(pieces, report).await.map(drop)
+        self.send_pairs(("ends", "offsets"), self.of(resource)?, ends, OFFSETS_PIECE).await
     }
 
     /// Offsets of all partitions.

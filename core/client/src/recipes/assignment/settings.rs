@@ -19,7 +19,7 @@ pub struct ResourceSettings {
     /// Number of members for each partition; 1 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u8>,
-    /// `range`, `round-robin`, `sticky` or `weighted`; `sticky` by default.
+    /// `range`, `round-robin`, `sticky`, `weighted` or `external`; `sticky` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strategy: Option<String>,
     /// Replicas of a partition are in different zones of this level: `region`, `zone`, `rack` or
@@ -44,6 +44,9 @@ pub struct ResourceSettings {
     /// Resources that must not share members with this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub apart: Option<Vec<String>>,
+    /// The resource whose partitions have the same members as those of this one; empty for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub together: Option<String>,
     /// Names of the replicas' states with their counts; the first has one member, which is the
     /// partition's owner.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,6 +69,13 @@ pub struct GroupSettings {
     /// Number of members that may be lost before maintenance begins automatically; 0 for never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_max: Option<u32>,
+    /// How long partitions without an owner wait for an external planner, in ms; 10 s by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step_in_ms: Option<u64>,
+    /// How long a member may leave an order unconfirmed before it is expelled, in ms: at least 1 s,
+    /// or 0 for no limit, which is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm_ms: Option<u64>,
     /// Reported only: names of the resources.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resources: Vec<String>,
@@ -81,6 +91,21 @@ pub struct GroupSettings {
     /// Reported only: the latest plans, the newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plans: Vec<PlanRecord>,
+    /// Reported only: the name of the elected planner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub planner: Option<String>,
+    /// Reported only: why a plan of the external planner is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub planner_due: Option<String>,
+    /// Reported only: for how long it has been due, in ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub planner_due_ms: Option<u64>,
+    /// Reported only: why the last plan of the external planner has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub planner_failure: Option<String>,
+    /// Reported only: number of releases that were ever not confirmed within `handover_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overdue_releases: Option<u64>,
 }
 
 /// The result of a plan.
@@ -143,6 +168,9 @@ pub struct ResourceInfo {
     /// Resources that must not share members with this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apart: Vec<String>,
+    /// The resource whose partitions have the same members as those of this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub together: Option<String>,
     /// Leaders that were set by hand, by partition.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pins: BTreeMap<u32, String>,
@@ -182,6 +210,7 @@ impl ResourceSettings {
             .with("member-max", self.member_max)
             .with("tolerance", self.tolerance)
             .with("apart", self.apart.clone())
+            .with("together", self.together.clone())
             .with_json("states", &self.states)
             .with_json("config", &self.config)
     }
@@ -192,5 +221,7 @@ impl GroupSettings {
         args.with("handover-ms", self.handover_ms)
             .with("moves-max", self.moves_max)
             .with("lost-max", self.lost_max)
+            .with("step-in-ms", self.step_in_ms)
+            .with("confirm-ms", self.confirm_ms)
     }
 }

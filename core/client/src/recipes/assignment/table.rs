@@ -12,8 +12,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use quorate_model::{Code, Zxid};
 use quorate_planner::layout::{
-    DELTA_MARK, Delta, Group, PAGE_PARTITIONS, Settings, Snapshot, Stored, entry_bytes,
-    partition_of,
+    DELTA_MARK, Delta, Group, PAGE_PARTITIONS, Settings, Snapshot, Stored, TimeLimits, entry_bytes,
+    partition_of, plan_names,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -72,6 +72,10 @@ pub struct TableState {
     /// The token of the latest process with each member number. It is never older than the
     /// partitions.
     tokens: BTreeMap<u16, Zxid>,
+    /// How long a member may leave an order unconfirmed.
+    pub(super) confirm_limit: Option<Duration>,
+    /// The names of the plans that partitions refer to. Only reading for planning gets them.
+    plan_names: Vec<String>,
 }
 
 /// The owner of a key or a partition.
@@ -138,6 +142,16 @@ impl TableState {
     pub fn partition(&self, resource: &str, partition: u32) -> Option<PartitionView> {
         let stored =
             self.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
+        Some(self.view_of(stored, partition))
+    }
+
+    /// Returns the name of the plan with an [origin](quorate_planner::layout::Entry::origin), if
+    /// this state is from [`Assignment::read_for_planning`] and the group has stored the name.
+    pub fn plan_name(&self, origin: u8) -> Option<&str> {
+        self.plan_names.get(usize::from(origin).checked_sub(1)?).map(String::as_str)
+    }
+
+    pub(super) fn view_of(&self, stored: &Stored, partition: u32) -> PartitionView {
         let entry = stored.entry(partition);
         let ids = |numbers: &[u16]| {
             numbers
@@ -146,13 +160,13 @@ impl TableState {
                 .map(|number| self.id_of(*number))
                 .collect::<Vec<_>>()
         };
-        Some(PartitionView {
+        PartitionView {
             partition,
             epoch: entry.epoch,
             leader: entry.leader().map(|leader| self.id_of(leader)),
             members: ids(entry.holders()),
             targets: (!entry.is_settled()).then(|| ids(entry.targets())),
-        })
+        }
     }
 
     /// The owner of a partition.
@@ -402,8 +416,32 @@ impl Assignment {
                 stored.weights.push(weights.collect());
             }
         }
+
+        let origins = data(self, &self.path("/origins")).await?.unwrap_or_default().0;
+        let names = plan_names(&origins).map(|name| String::from_utf8_lossy(name).into_owned());
+        state.plan_names = names.collect();
+        read_unconfirmed(self, &mut state).await?;
         Ok(state)
     }
+}
+
+/// Reads how many orders the members have reported as unconfirmed.
+async fn read_unconfirmed(assignment: &Assignment, state: &mut TableState) -> Result<()> {
+    let mut reports = BTreeMap::new();
+    let mut listed = assignment.instance.client.children(assignment.path("/u")).with_data().stream();
+    while let Some(child) = listed.next().await {
+        let child = match child {
+            Err(error) if error.code() == Code::NoNode => break,
+            child => child?,
+        };
+        let orders = child.data.as_deref().and_then(<[u8]>::first_chunk).copied();
+        reports.insert(child.name, orders.map_or(0, u64::from_le_bytes));
+    }
+
+    for member in state.members.values_mut() {
+        member.unconfirmed = reports.get(&member.id).copied().unwrap_or(0);
+    }
+    Ok(())
 }
 
 /// Returns the data of a znode and its last change; `None` if there is no such znode.
@@ -431,6 +469,10 @@ async fn read(assignment: &Assignment) -> Result<TableState> {
 
     let mut state = TableState::default();
     state.snapshot.group = Group::decode(&bytes).map_err(|_| damaged(&path))?;
+
+    let times = data(assignment, &assignment.path("/times")).await?.unwrap_or_default().0;
+    let confirm_ms = TimeLimits::decode(&times).confirm_ms;
+    state.confirm_limit = (confirm_ms > 0).then(|| Duration::from_millis(confirm_ms));
 
     // Members come last. So if a partition shows the epoch of a successor, the members show the
     // takeover.
@@ -468,7 +510,14 @@ async fn read_resources(assignment: &Assignment, state: &mut TableState) -> Resu
             entries.resize(start.max(entries.len()), 0);
             entries.extend_from_slice(&page.data.unwrap_or_default());
         }
-        resources.push(Stored { id: id as u16, settings, entries, weights: Vec::new() });
+
+        let mut together = None;
+        if settings.follows {
+            let anchor = data(assignment, &format!("{path}/together")).await?.unwrap_or_default().0;
+            let is_anchor = |name: &String| !name.is_empty() && name.as_bytes() == anchor;
+            together = Some(group.resources.iter().position(is_anchor).map_or(u16::MAX, |id| id as u16));
+        }
+        resources.push(Stored { id: id as u16, settings, entries, weights: Vec::new(), together });
     }
     Ok(())
 }
