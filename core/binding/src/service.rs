@@ -335,6 +335,11 @@ impl Service {
             let partition = partition.ok_or_else(ended)?;
             match name.as_str() {
                 "commit" => Ok(to_json(&partition.commit(args?.number("offset")?).await?)),
+                "report_load" => {
+                    let load = u32::try_from(args?.number("load")?);
+                    let load = load.map_err(|_| Failure::argument("load", "is above 2^32 - 1"))?;
+                    Ok(to_json(&partition.report_load(load).await?))
+                }
                 "fence" => {
                     let (path, token) = partition.fence().await?;
                     Ok(to_json(&json!({"path": path, "token": token.0.to_string()})))

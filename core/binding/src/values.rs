@@ -126,7 +126,9 @@ impl Failure {
     }
 
     pub(crate) fn forked() -> Self {
-        Self::sdk("Forked", String::new())
+        let remedy = "call connect() where the worker process starts: in gunicorn's post_fork, in \
+            Celery's worker_process_init, or at the first use in a function with @functools.cache";
+        Self::sdk("Forked", remedy.into())
     }
 
     pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {

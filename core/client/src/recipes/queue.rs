@@ -7,6 +7,7 @@
 //! If a client fails after its work and before its acknowledgement, another client gets the item
 //! again; [`Job::token`] distinguishes the two attempts.
 
+mod backlog;
 mod delivery;
 mod job;
 mod worker;
@@ -25,6 +26,7 @@ use crate::{
     client::{Client, recipe::Called},
     types::error::{Error, Result},
 };
+pub use backlog::ReadyItem;
 use job::TakenItem;
 pub use job::{Job, Outcome};
 pub use worker::CONCURRENCY_MAX;

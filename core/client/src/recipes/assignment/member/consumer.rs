@@ -70,6 +70,12 @@ impl ActivePartition {
         self.member.assignment.commit(self.resource(), &offsets).await
     }
 
+    /// Reports the load of the partition, which the strategy `weighted` balances and planners see.
+    pub async fn report_load(&self, load: u32) -> Result<()> {
+        let loads = [(self.partition(), load)];
+        self.member.report_load(self.resource(), "load", &loads).await.map(drop)
+    }
+
     /// Returns the path and the token for [`step::guard`](crate::step::guard): see
     /// [`Membership::fence`].
     pub async fn fence(&self) -> Result<(String, Zxid)> {
