@@ -1,4 +1,6 @@
 // The public API for CommonJS; `index.mjs` has the same for ESM, and `index.d.ts` describes it.
+// The native part comes first, because it explains what to do in a bundle.
+require('./lib/native')
 const { fromBytes, toBytes } = require('./lib/bytes')
 const { Client } = require('./lib/client')
 const { connect, connectLazy } = require('./lib/connect')

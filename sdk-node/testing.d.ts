@@ -1,10 +1,19 @@
 /** A real cluster for tests, on free ports. */
 
+export interface TestNamespace extends AsyncDisposable {
+  /** The connection string. */
+  readonly target: string
+  /** Removes it with everything in it. */
+  remove(): Promise<void>
+}
+
 export interface Server extends AsyncDisposable {
   /** The connection string. */
   readonly target: string
   /** The addresses of the nodes. */
   readonly endpoints: string[]
+  /** Creates an empty namespace, with its own znodes, locks and queues, for one test. */
+  namespace(): Promise<TestNamespace>
   /** Kills a node. The nodes are numbered from 1. */
   kill(node: number): void
   /** Starts a killed node again, with its data. */

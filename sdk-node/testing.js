@@ -1,9 +1,11 @@
 // A real cluster for tests, on free ports, without any file that stays. Absent: production settings.
 const { spawn } = require('node:child_process')
+const { randomUUID } = require('node:crypto')
 const { accessSync, constants } = require('node:fs')
 const path = require('node:path')
 const readline = require('node:readline')
 const check = require('./lib/check')
+const { connectLazy } = require('./lib/connect')
 
 const asyncDispose = Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')
 const startOptions = { nodes: check.positive, timeoutMs: check.positive }
@@ -42,6 +44,7 @@ function findServer() {
 class Server {
   #process
   #ended
+  #client
 
   constructor(process, ended, { endpoints }) {
     this.#process = process
@@ -54,6 +57,17 @@ class Server {
 
   #command(name, node) {
     this.#process.stdin.write(`${name} ${check.integer(1, this.endpoints.length)('node', node)}\n`)
+  }
+
+  /** Creates an empty namespace for one test. Returns its connection string as `target`, and `remove`. */
+  async namespace() {
+    this.#client ??= connectLazy(this.target, { sessionless: true })
+    const { admin } = this.#client
+    const name = `test-${randomUUID()}`
+    await admin.createNamespace(name)
+
+    const remove = () => admin.removeNamespace(name)
+    return { target: `${this.target}?namespace=${name}`, remove, [asyncDispose]: remove }
   }
 
   /** Kills a node. The nodes are numbered from 1. */
@@ -78,6 +92,7 @@ class Server {
 
   /** Stops all nodes, and deletes their data. */
   async stop() {
+    await this.#client?.close()
     this.#process.ref()
     this.#process.kill('SIGTERM')
     await this.#ended

@@ -17,7 +17,7 @@ from typing import Any
 PACKAGE = Path(__file__).parent / "python" / "quorate"
 
 GENERATED = ("__init__", "admin", "assignment", "client", "flags", "leases", "recipes", "streams")
-"""The modules that exist for asyncio and for threads. ``_run`` exists twice too, and is written by hand."""
+"""The modules that exist for asyncio and for threads. ``_run`` and ``_service`` are written twice by hand."""
 
 WORDS = (
     (r"\basync (def|with|for)\b", r"\1"),
@@ -59,7 +59,7 @@ def blocking(source: str) -> str:
 
     def imported(match: re.Match[str]) -> str:
         module = match.group(1)
-        return match.group() if module in (*GENERATED, "_run") else f"from ..{module} import"
+        return match.group() if module in (*GENERATED, "_run", "_service") else f"from ..{module} import"
 
     source = re.sub(r"from \.(\w+) import", imported, source)
 

@@ -192,6 +192,21 @@ class Admin {
   async removeInstance(instance, options) {
     return this.#instance('remove_instance', instance, options)
   }
+
+  /** Lists the names of the isolated namespaces. */
+  async namespaces(options) {
+    return this.#request('namespaces', {}, options)
+  }
+
+  /** Creates a namespace with its own znodes, locks and queues. Clients use it with `?namespace=NAME`. */
+  async createNamespace(name, options) {
+    await this.#request('create_namespace', { name: check.text('name', name) }, options)
+  }
+
+  /** Removes an isolated namespace with everything in it. */
+  async removeNamespace(name, options) {
+    await this.#request('remove_namespace', { name: check.text('name', name) }, options)
+  }
 }
 
 module.exports = { Admin }

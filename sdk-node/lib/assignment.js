@@ -2,6 +2,7 @@
 // does.
 const { finish, queue, unwrap } = require('./calls')
 const check = require('./check')
+const { JoiningMember, planJson } = require('./consumer')
 const { parse, stringify, toResult } = require('./json')
 const { Lease } = require('./lease')
 const { Recipe, request, waiting } = require('./recipe')
@@ -294,6 +295,11 @@ class Assignment {
     return this.#recipe.acquire('assignment', { id: check.text('id', id) }, options, joining, PartitionMembership)
   }
 
+  /** Returns a member whose `run` joins, and calls a function for each of its partitions. */
+  member(id, options) {
+    return new JoiningMember(this.#recipe, { id: check.text('id', id), ...check.options(options, joining) })
+  }
+
   /** Gives a member's partitions to others, one after another. */
   async drain(id, options) {
     await this.#ofMember('assignment.drain', id, options)
@@ -348,6 +354,15 @@ class Assignment {
   async offsets(resource, options) {
     const convert = (offsets) => offsets.map(toOffset)
     return this.#ofResource('assignment.offsets', resource, options, { convert })
+  }
+
+  /** Plans the resources with the strategy `external` by a function, until the loop is stopped. */
+  async planWith(planner, options) {
+    check.callback('planner', planner)
+    const table = { name: check.text, timeLimitMs: check.positive }
+    await this.#recipe.serve('assignment.plan', {}, options, table, async ({ input, signal }) =>
+      planJson(await planner(toProblem(input), { signal })),
+    )
   }
 
   /** Returns what a planner of your own needs to know. */

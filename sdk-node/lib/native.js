@@ -1,5 +1,19 @@
 // Loads the native part: the one that `scripts/install.js` has built, or that of the prebuilt package for this
 // platform. Absent: building it.
+
+/** Returns the error for a bundle that contains this package, and so can't find the native part. */
+function bundled(cause) {
+  return new Error(
+    "quorate has a native part, so it can't be bundled. Mark it as external, and install it beside the bundle. " +
+      "esbuild: --external:quorate. webpack: externals: { quorate: 'commonjs quorate' }. " +
+      "Next.js: serverExternalPackages: ['quorate'] in next.config.js.",
+    { cause },
+  )
+}
+
+// A bundle in the format ESM has no `__filename`, and can't `require` anything.
+if (typeof __filename !== 'string') throw bundled()
+
 const { existsSync } = require('node:fs')
 const path = require('node:path')
 
@@ -10,6 +24,7 @@ function load() {
   try {
     return existsSync(built) ? require(built) : require(prebuilt)
   } catch (cause) {
+    if (!existsSync(path.join(__dirname, 'native.js'))) throw bundled(cause)
     if (cause.code === 'MODULE_NOT_FOUND' && cause.message.includes(prebuilt)) {
       throw new Error(
         `quorate: the native part is missing: there is neither ${built} nor the package ${prebuilt}. ` +

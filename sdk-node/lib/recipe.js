@@ -4,12 +4,19 @@ const { finish, queue, unwrap } = require('./calls')
 const check = require('./check')
 const { parse, toArguments, toResult } = require('./json')
 const { Lease } = require('./lease')
+const { serve } = require('./service')
 const { Stream } = require('./stream')
 
 const waiting = { signal: check.signal }
 
 /** By default a holder is described by its host and process, as on the command line. */
 const holderDefaults = { meta: { host: os.hostname(), pid: process.pid } }
+
+/** Warns once of a path in the connection string, which recipes ignore. */
+function warnOfSharedRecipes(native) {
+  const warning = native.takeNamespaceWarning()
+  if (warning) process.emitWarning(warning, 'QuorateWarning')
+}
 
 /** Makes a request by its name. The result is parsed JSON as the cluster sent it. */
 async function request(native, name, args, signal) {
@@ -18,6 +25,7 @@ async function request(native, name, args, signal) {
 
 /** Waits for a lease; null if it must not wait and the lease is taken. */
 async function acquire(native, name, args, signal, LeaseClass = Lease) {
+  warnOfSharedRecipes(native)
   const lease = await finish(native.acquire(queue, name, toArguments(args)), signal)
   return lease ? new LeaseClass(lease, native, args) : null
 }
@@ -37,6 +45,7 @@ class Recipe {
   constructor(native, args) {
     this.#native = native
     this.#args = args
+    warnOfSharedRecipes(native)
   }
 
   /** Makes a request. `options` are checked by `table`, which need not list `signal`. */
@@ -53,6 +62,13 @@ class Recipe {
   /** Follows a stream of JSON. `convert` gets the items as the cluster sent them. */
   observe(name, options, convert = toResult) {
     return observe(this.#native, name, this.#args, options, convert)
+  }
+
+  /** Runs a loop. `call` gets each task, and the native client with this recipe's arguments. */
+  async serve(name, args, options, table, call) {
+    const checked = check.options(options, { ...table, ...waiting, onError: check.callback })
+    const all = { ...this.#args, ...args, ...checked }
+    return serve(this.#native, name, all, (task) => call(task, this.#native, this.#args))
   }
 
   async takeJobs(args, options, table) {

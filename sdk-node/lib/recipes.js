@@ -105,6 +105,16 @@ class Election {
     return this.#bodies.run([this.#name], options, (rest) => this.campaign(rest), body)
   }
 
+  /** Calls `body` whenever this candidate is elected, or every `everyMs` while it leads, until the loop is stopped. */
+  async run(body, options) {
+    check.callback('body', body)
+    const candidate = { id: check.text, data: check.json, priority: check.count }
+    const table = { ...candidate, everyMs: check.positive, stopGraceMs: check.count }
+    await this.#recipe.serve('election.run', {}, options, table, async ({ service, task }, client, args) => {
+      await body(new Leadership(service.lease(task), client, args))
+    })
+  }
+
   /** Returns the leader, or null. */
   async leader(options) {
     return this.#recipe.request('election.leader', {}, options)

@@ -73,6 +73,16 @@ class Queue {
     return job.run(body, { signal: options?.signal })
   }
 
+  /** Calls `body` for each item, for `concurrency` items at a time, until the loop is stopped. */
+  async work(body, options) {
+    check.callback('body', body)
+    const times = { visibilityMs: check.positive, timeLimitMs: check.positive, stopGraceMs: check.count }
+    const table = { ...times, concurrency: check.positive }
+    await this.#recipe.serve('queue.work', {}, options, table, async ({ service, task }) => {
+      await body(new Job(service.job(task)))
+    })
+  }
+
   /** Acknowledges any number of jobs with few calls. Returns the ids of those that were lost. */
   async ackAll(jobs, options) {
     return Job.ackAll(jobs, options)

@@ -159,4 +159,10 @@ export interface Admin {
   resume(instance: string, options?: AdminOptions): Promise<RecipeInstance>
   deactivate(instance: string, options?: AdminOptions): Promise<RecipeInstance>
   removeInstance(instance: string, options?: AdminOptions): Promise<RecipeInstance>
+  /** Lists the names of the isolated namespaces. */
+  namespaces(options?: AdminOptions): Promise<string[]>
+  /** Creates a namespace with its own znodes, locks and queues. Clients use it with `?namespace=NAME`. */
+  createNamespace(name: string, options?: AdminOptions): Promise<void>
+  /** Removes an isolated namespace with everything in it. */
+  removeNamespace(name: string, options?: AdminOptions): Promise<void>
 }

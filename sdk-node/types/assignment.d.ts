@@ -1,5 +1,5 @@
 /** Partition assignment: the members of a group share the partitions of its resources. */
-import type { Json, Lease, Stream, Waiting } from './leases'
+import type { Json, Lease, LoopOptions, Stream, Waiting } from './leases'
 
 /** A partition in one epoch. Send the epoch with everything you write, so that the store can refuse older ones. */
 export interface OwnedPartition {
@@ -195,6 +195,37 @@ export interface PlanningProblem {
 }
 
 /** A group whose members share the partitions of its resources. */
+/** A partition that a member owns, until `signal` is aborted. */
+export interface ActivePartition extends OwnedPartition {
+  /** The offset that was committed when the function began. */
+  readonly offset: bigint | null
+  /** Aborted when the partition moves or is lost, and at the end of the loop. The next owner waits for the function. */
+  readonly signal: AbortSignal
+  /** Whether the function may continue. This asks the clock, so it is right even before the signal is aborted. */
+  readonly isHeld: boolean
+  /** Stores how far it is processed. This is possible until the function ends, also after a release. */
+  commit(offset: bigint | number, options?: Waiting): Promise<void>
+  /** Reports its load, which the strategy `weighted` balances and planners see. */
+  reportLoad(load: number, options?: Waiting): Promise<void>
+  /** For `step.guard`: the transaction is applied only while this member owns the partition. */
+  fence(options?: Waiting): Promise<Pick<Lease, 'paths' | 'token'>>
+}
+
+/** A member that hasn't joined yet. */
+export interface JoiningMember {
+  /**
+   * Joins, and calls `body` for each partition that this member owns. If it throws, it is called again from the committed
+   * offset. The member joins again after an outage, and waits while an earlier session still has its id.
+   */
+  run(body: (partition: ActivePartition) => unknown, options?: LoopOptions): Promise<void>
+}
+
+/** The ids of the members for some partitions, the owner first. Partitions that are left out stay as they are. */
+export type Plan = { resource: string; partition: number; members: string[] }[]
+
+/** Makes a plan. `signal` is aborted when it is no longer wanted. */
+export type Planner = (problem: PlanningProblem, options: { signal: AbortSignal }) => Plan | Promise<Plan>
+
 export interface Assignment {
   groups(options?: Waiting): Promise<string[]>
   info(options?: Waiting): Promise<PartitionGroupInfo>
@@ -211,6 +242,7 @@ export interface Assignment {
   /** Deletes a group without members, with all its resources. */
   deleteGroup(options?: Waiting): Promise<void>
   join(id: string, options?: PartitionMemberOptions): Promise<PartitionMembership>
+  member(id: string, options?: Omit<PartitionMemberOptions, 'signal'>): JoiningMember
   /** Gives a member's partitions to others, one after another. It stays a member without any. */
   drain(id: string, options?: Waiting): Promise<void>
   undrain(id: string, options?: Waiting): Promise<void>
@@ -236,6 +268,8 @@ export interface Assignment {
   /** Stores where partitions end. The lag is counted from there. */
   ends(resource: string, ends: { partition: number; end: bigint | number }[], options?: Waiting): Promise<void>
   offsets(resource: string, options?: Waiting): Promise<PartitionOffset[]>
+  /** Plans the resources with the strategy `external`. Any number of processes may call this; one is elected. */
+  planWith(planner: Planner, options?: LoopOptions & { name?: string; timeLimitMs?: number }): Promise<void>
   problem(options?: Waiting): Promise<PlanningProblem>
   /**
    * Proposes other members for partitions, the leader first; 1,000 at most. Changes that break a rule are refused one by

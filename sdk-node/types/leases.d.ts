@@ -9,6 +9,19 @@ export interface Waiting {
   signal?: AbortSignal
 }
 
+/** Options of the loops `work`, `run` and `planWith`. They continue after an outage, and reject only if that can't help. */
+export interface LoopOptions {
+  /** Stops the loop in order; then its promise is fulfilled. Without a signal, SIGTERM does that. */
+  signal?: AbortSignal
+  /** Receives what a function has thrown, and other problems that the loop continues after. By default they are logged. */
+  onError?: (error: unknown) => void
+}
+
+export interface GracefulLoopOptions extends LoopOptions {
+  /** How long running jobs and periodic calls may continue after a stop; 20 s by default. Then their signal is aborted. */
+  stopGraceMs?: number
+}
+
 /** Changes for `for await`. The stream starts at once; leaving the loop ends it. */
 export interface Stream<T> extends AsyncIterableIterator<T> {
   /** Waits until the stream is in place: changes from then on are reported. */

@@ -1,5 +1,5 @@
 /** The standard recipes. Each handle is for one key, and making it sends nothing. */
-import type { Holder, Json, Lease, Stream, Waiting } from './leases'
+import type { GracefulLoopOptions, Holder, Json, Lease, Stream, Waiting } from './leases'
 
 export interface InstanceOptions {
   /** Another instance of the recipe. */
@@ -91,6 +91,15 @@ export interface Election {
     options: (CandidateOptions & TimeoutOptions) | undefined,
     body: (lease: Leadership) => T | Promise<T>,
   ): Promise<T>
+  /**
+   * Calls `body` whenever this candidate is elected, or once in each `everyMs` while it leads. `lease.signal` is aborted
+   * at a loss and at the end. If the body returns, the candidate stays the leader. If it throws, the candidate resigns,
+   * and campaigns again a little later.
+   */
+  run(
+    body: (lease: Leadership) => unknown,
+    options?: Omit<CandidateOptions, 'signal'> & GracefulLoopOptions & { everyMs?: number },
+  ): Promise<void>
   leader(options?: Waiting): Promise<Leader | null>
   /** Lists the candidates in the order in which they would lead. */
   candidates(options?: Waiting): Promise<Candidate[]>
@@ -258,6 +267,14 @@ export interface Queue {
   ): Promise<{ ids: string[]; duplicates: number } | null>
   /** Waits for an item. */
   take<T = any>(options?: TakeOptions & TimeoutOptions): Promise<Job<T>>
+  /**
+   * Calls `body` for each item, for `concurrency` items at a time. An item is extended while its body runs, and removed
+   * when it returns. If it throws, the item is tried again with a growing delay.
+   */
+  work<T = any>(
+    body: (job: Job<T>) => unknown,
+    options?: Omit<TakeOptions, 'signal'> & GracefulLoopOptions & { concurrency?: number },
+  ): Promise<void>
   /** Waits for an item, also during an outage, and runs `body` with it as `Job.run` does. */
   withJob<T = any, R = unknown>(
     options: (TakeOptions & TimeoutOptions) | undefined,

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from quorate import sync
-from quorate.testing import quorate_server  # noqa: F401 - a fixture
+from quorate.testing import quorate_server, quorate_target  # noqa: F401 - fixtures
 
 LIMIT = 60
 

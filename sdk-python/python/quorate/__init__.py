@@ -10,7 +10,7 @@ from ._convert import to_bytes
 from ._load import VERSION
 from ._options import Tls
 from .admin import Admin
-from .assignment import Assignment, PartitionMembership, RoutingTable
+from .assignment import ActivePartition, Assignment, PartitionMembership, RoutingTable
 from .client import Client, admin, connect
 from .errors import LeaseLostError, QuorateError
 from .flags import Evaluation, Flags, FlagSnapshot, FlagStatus
@@ -37,6 +37,7 @@ __version__ = VERSION
 
 __all__ = [
     "Acquirable",
+    "ActivePartition",
     "Admin",
     "Assignment",
     "Barrier",

@@ -175,3 +175,15 @@ class Admin:
     async def remove_instance(self, instance: str) -> Instance:
         """Removes an instance with its state."""
         return Instance.read(await self._request("remove_instance", instance=instance))
+
+    async def namespaces(self) -> list[str]:
+        """The names of the isolated namespaces."""
+        return list(await self._request("namespaces"))
+
+    async def create_namespace(self, name: str) -> None:
+        """Creates a namespace with its own znodes, locks and queues. Clients use it with ``?namespace=NAME``."""
+        await self._request("create_namespace", name=name)
+
+    async def remove_namespace(self, name: str) -> None:
+        """Removes an isolated namespace with everything in it."""
+        await self._request("remove_namespace", name=name)

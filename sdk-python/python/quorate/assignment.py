@@ -6,8 +6,11 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Self
 
-from ._convert import Seconds, from_json, milliseconds, to_json
+from ._convert import Seconds, from_json, milliseconds, optional_int, to_json
 from ._run import Reader, result
+from ._service import Function, Planner, serve
+from ._tasks import Loop
+from .errors import LeaseLostError
 from .leases import Acquirable, Lease
 from .partitions import (
     Fence,
@@ -81,11 +84,64 @@ class PartitionMembership(Lease):
         return Fence(fence["path"], int(fence["token"]))
 
 
+class ActivePartition:
+    """A partition that a member owns, for as long as the function of ``run`` isn't cancelled."""
+
+    def __init__(self, service: _native.Service, task: int, place: dict[str, Any]) -> None:
+        self._service = service
+        self._task = task
+        self.resource: str = place["resource"]
+        self.partition: int = place["partition"]
+        self.epoch = int(place["epoch"])
+        """Send it with everything you write, so that the store can refuse the writes of an earlier owner."""
+        self.offset = optional_int(place["offset"])
+        """The offset that was committed when the function began; None if there was none."""
+
+    def __repr__(self) -> str:
+        return f"<ActivePartition {self.resource}/{self.partition} epoch={self.epoch} held={self.held}>"
+
+    @property
+    def held(self) -> bool:
+        """Whether the function may continue. This asks the clock, so it is right even without a connection."""
+        return self._service.owns(self._task)
+
+    def check(self) -> None:
+        """Raises :class:`LeaseLostError` if the function has to end."""
+        if not self.held:
+            raise LeaseLostError(f"partition {self.partition} of {self.resource} is released or lost")
+
+    async def _ask(self, name: str, **args: Any) -> Any:
+        return from_json(await result(self._service.request(self._task, name, to_json(args))))
+
+    async def commit(self, offset: int) -> None:
+        """Stores how far it is processed. This is possible until the function ends, also after a release."""
+        await self._ask("commit", offset=offset)
+
+    async def report_load(self, load: int) -> None:
+        """Reports its load, which the strategy ``weighted`` balances and planners see."""
+        await self._ask("report_load", load=load)
+
+    async def fence(self) -> Fence:
+        """For ``txn(..., guard=fence)``: the transaction is applied only while this member owns the partition."""
+        fence = await self._ask("fence")
+        return Fence(fence["path"], int(fence["token"]))
+
+
 class JoiningMember(Acquirable[PartitionMembership]):
     """A member of an assignment that hasn't joined yet. ``async with`` joins and leaves."""
 
     _name = "assignment"
     _lease_type = PartitionMembership
+
+    async def run(self, function: Function[ActivePartition]) -> None:
+        """Joins, and calls the function for each partition that this member owns, until SIGTERM or a cancellation.
+
+        A function is cancelled when its partition moves or is lost; the next owner waits for its end. After an
+        exception, which is logged, it is called again from the committed offset. The member joins again after an
+        outage, and waits while an earlier session still has its id.
+        """
+        loop = Loop(f"member {self._args['id']} of {self._args['group']}", function, ActivePartition)
+        await serve(self._client.serve("assignment.run", to_json(self._args)), loop)
 
 
 @lru_cache(4096)
@@ -357,6 +413,19 @@ class Assignment(Recipe):
     async def offsets(self, resource: str) -> list[Offset]:
         """How far each partition is processed."""
         return [Offset.read(offset) for offset in await self._request("offsets", resource=resource)]
+
+    async def plan_with(self, planner: Planner, *, name: str | None = None, time_limit: Seconds | None = None) -> None:
+        """Plans the resources with the strategy ``external`` by a function, until SIGTERM or a cancellation.
+
+        Any number of processes may call this; one is elected. The function gets a :class:`Problem` whenever a plan is
+        due, and returns ``{(resource, partition): [ids of members]}``. Partitions that it leaves out stay as they are.
+
+        ``name``: what ``quorate part why`` shows. ``time_limit``: how long one plan may take; 30 s by default.
+        """
+        about = f"planner of {self._args['group']}"
+        loop = Loop(about, planner, lambda service, task, problem: Problem.read(problem), plans=True)
+        options = {"name": name, "time_limit_ms": milliseconds("time_limit", time_limit)}
+        await serve(self._client.serve("assignment.plan", to_json({**self._args, **options})), loop)
 
     async def problem(self) -> Problem:
         """What a planner of your own needs to know."""

@@ -12,6 +12,8 @@ from ._convert import Seconds, from_json, milliseconds, to_json
 from ._job_errors import job_lost
 from ._load import native
 from ._run import LossMonitor, is_cancellation, result
+from ._service import Function, serve
+from ._tasks import Loop
 from .errors import QuorateError
 from .leases import Member
 from .results import Admission, BarrierState, DeadLetter, GroupChange, Put, QueueSettings, QueueStats, Swap, Versioned
@@ -228,6 +230,19 @@ class Queue(Recipe):
 
     async def __anext__(self) -> Job:
         return (await self._take(across_sessions=True))[0]
+
+    async def work(self, function: Function[Job], *, concurrency: int = 1, grace: Seconds | None = None) -> None:
+        """Calls the function for each item, for ``concurrency`` items at a time, until SIGTERM or a cancellation.
+
+        An item is extended while its function runs, and removed when it returns. After an exception, which is logged,
+        the item is tried again with a growing delay. The loop continues after an outage.
+
+        ``grace``: how long running jobs may continue at the end; 20 s by default. Then they are cancelled and given
+        back, without counting the attempt.
+        """
+        loop = Loop(f"queue {self._args['key']}", function, lambda service, task, _: Job(service.job(task)))
+        options = {"concurrency": concurrency, "stop_grace_ms": milliseconds("grace", grace)}
+        await serve(self._client.serve("queue.work", to_json({**self._args, **options})), loop)
 
     async def ack(self, *jobs: Job) -> list[str]:
         """Acknowledges any number of jobs in a few calls, not atomically. Returns the ids of those that were lost."""

@@ -1,7 +1,9 @@
 """A real server for tests. pytest finds this module by itself once quorate is installed.
 
-``def test(quorate_server): ...`` gets a :class:`Server`, which all tests of a run share. ``with Server() as server:``
-starts one of your own. The binary is ``QUORATE_BIN``, or ``quorate`` in ``PATH``, or that in a checkout's ``target``.
+``def test(quorate_target): ...`` gets the connection string of an empty namespace on a server that all tests of a run
+share. ``quorate_server`` is that :class:`Server`, and ``with Server() as server:`` starts one of your own.
+
+The binary is ``QUORATE_BIN``, or ``quorate`` in ``PATH``, or that in a checkout's ``target``.
 """
 
 from __future__ import annotations
@@ -12,14 +14,18 @@ import selectors
 import shutil
 import subprocess
 import time
+import uuid
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
 import pytest
 
-__all__ = ["Server", "quorate_server"]
+from . import sync
+
+__all__ = ["Server", "quorate_server", "quorate_target"]
 
 # The first start on a machine compiles the recipes, which takes an unoptimised server on a busy machine a minute.
 START_TIMEOUT = 180.0
@@ -90,6 +96,17 @@ class Server:
         stream.write(f"{line}\n".encode())
         stream.flush()
 
+    @contextmanager
+    def namespace(self) -> Iterator[str]:
+        """Returns the connection string of a new, empty namespace, which is removed at the end of the block."""
+        name = f"test-{uuid.uuid4().hex}"
+        admin = sync.admin(self.endpoints)
+        admin.create_namespace(name)
+        try:
+            yield f"quorate://{self.endpoints}?namespace={name}"
+        finally:
+            admin.remove_namespace(name)
+
     def kill(self, node: int) -> None:
         """Kills a node. The first has the number 1."""
         self._command(f"kill {node}")
@@ -132,3 +149,11 @@ def quorate_server() -> Iterator[Server]:
     """A server with one node, for all tests of a run."""
     with Server() as server:
         yield server
+
+
+@pytest.fixture
+def quorate_target(quorate_server: Server, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    """The connection string of an empty namespace for this test. ``connect()`` without arguments uses it, too."""
+    with quorate_server.namespace() as target:
+        monkeypatch.setenv("QUORATE_ENDPOINTS", target)
+        yield target

@@ -136,6 +136,19 @@ public struct Admin: Sendable {
     public func removeInstance(_ instance: String) async throws -> RecipeInstance {
         try await client.request("admin.remove_instance", arguments.with("instance", instance))
     }
+
+    /// Returns the names of the isolated namespaces.
+    public func namespaces() async throws -> [String] { try await client.request("admin.namespaces", arguments) }
+
+    /// Creates a namespace with its own znodes, locks and queues. Clients use it with `?namespace=NAME`.
+    public func createNamespace(_ name: String) async throws {
+        try await client.perform("admin.create_namespace", arguments.with("name", name))
+    }
+
+    /// Removes an isolated namespace with everything in it.
+    public func removeNamespace(_ name: String) async throws {
+        try await client.perform("admin.remove_namespace", arguments.with("name", name))
+    }
 }
 
 extension QuorateClient {

@@ -154,6 +154,7 @@ public struct Assignment: Sendable {
 extension QuorateClient {
     /// The group of this name, whose members share partitions.
     public func assignment(_ group: String, instance: String? = nil) -> Assignment {
-        Assignment(client: self, arguments: Arguments().with("group", group).with("instance", instance))
+        warnOfSharedRecipes()
+        return Assignment(client: self, arguments: Arguments().with("group", group).with("instance", instance))
     }
 }

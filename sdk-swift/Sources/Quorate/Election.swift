@@ -123,6 +123,7 @@ extension QuorateClient {
         _ key: String, id: String? = nil, priority: UInt64? = nil, data: (any Encodable & Sendable)? = nil,
         instance: String? = nil
     ) throws -> Election {
+        warnOfSharedRecipes()
         let arguments = Arguments().with("key", key).with("id", id).with("priority", priority)
         return Election(client: self, arguments: try arguments.with("instance", instance).with("data", data: data))
     }

@@ -83,6 +83,7 @@ extension QuorateClient {
     }
 
     func tryAcquire(_ name: String, _ arguments: Arguments) async throws -> Lease? {
+        warnOfSharedRecipes()
         let lease = try await cancellable { [native] in
             try await native.acquire(name: name, args: arguments.json, cancellation: $0)
         }

@@ -184,6 +184,7 @@ extension QuorateClient {
         _ key: String, of items: Item.Type = JSONValue.self, visibility: Duration? = nil, timeout: Duration? = nil,
         timeLimit: Duration? = nil, instance: String? = nil
     ) -> Queue<Item> {
+        warnOfSharedRecipes()
         let arguments = Arguments().with("key", key).with("visibility_ms", visibility).with("timeout_ms", timeout)
         return Queue(client: self, arguments: arguments.with("time_limit_ms", timeLimit).with("instance", instance))
     }

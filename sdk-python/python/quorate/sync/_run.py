@@ -5,10 +5,15 @@ It has the same names as the module for asyncio (``quorate/_run.py``), so that t
 
 from __future__ import annotations
 
+import importlib
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+
+from .._load import native
 
 if TYPE_CHECKING:
     from .._native import Call, Job, Lease
@@ -22,7 +27,30 @@ BATCH = 256
 
 def result(call: Call[T]) -> T:
     """Waits for a call. Ctrl-C cancels it, and what it was granted by then is released."""
-    return call.wait()
+    return _wait_in_greenlet(call) if "gevent" in sys.modules and _is_in_gevent() else call.wait()
+
+
+def _is_in_gevent() -> bool:
+    """Whether other greenlets may need this thread."""
+    monkey = sys.modules.get("gevent.monkey")
+    is_patched = monkey is not None and monkey.is_module_patched("socket")
+    return is_patched or sys.modules["gevent"].getcurrent().parent is not None
+
+
+def _wait_in_greenlet(call: Call[T]) -> T:
+    """Waits for a call while gevent runs the other greenlets."""
+    mailbox = native.Mailbox()
+    future: Future[T] = Future()
+    futures = {call.deliver_to(mailbox): future}
+    wait_read = importlib.import_module("gevent.socket").wait_read
+
+    try:
+        while not future.done():
+            wait_read(mailbox.fileno())
+            mailbox.deliver(futures)
+        return future.result()
+    finally:
+        call.cancel()
 
 
 class _Stream(Protocol[R]):
@@ -43,7 +71,7 @@ class Reader(Generic[R]):
             try:
                 return self._items.popleft()
             except IndexError:
-                batch = self._stream.next_batch(BATCH).wait()
+                batch = result(self._stream.next_batch(BATCH))
                 if not batch:
                     raise StopIteration from None
                 self._items.extend(batch)
@@ -64,7 +92,7 @@ class LossMonitor:
         if self._lease.is_held():
             self._loss.cancel()
             return None
-        return self._loss.wait()
+        return result(self._loss)
 
 
 def is_cancellation(error: BaseException | None) -> bool:
@@ -80,4 +108,4 @@ C = TypeVar("C")
 
 
 def connecting(make: Callable[[Any], C], start: Callable[[], Call[Any]]) -> C:
-    return make(start().wait())
+    return make(result(start()))
