@@ -1,6 +1,7 @@
 // Runs the scenarios of `core/binding/conformance`, whose README describes them. All SDKs behave in the same way.
 const assert = require('node:assert/strict')
 const { createHash } = require('node:crypto')
+const { EventEmitter, on, once } = require('node:events')
 const fs = require('node:fs')
 const path = require('node:path')
 const test = require('node:test')
@@ -53,6 +54,32 @@ const acquire = {
   barrier: (client, _, { key, parties, ...options }) => client.barrier(key).enter(parties, options),
   group: (client, _, { group, id, ...options }) => client.group(group).join(id, options),
   assignment: (client, _, { group, id, ...options }) => client.assignment(group).join(id, options),
+}
+
+const untilAborted = (signal) => signal.aborted || once(signal, 'abort')
+
+/** The loops, with the functions that the README of the scenarios describes. */
+const loops = {
+  'queue.work': (client, { key }, note, options) =>
+    client.queue(key).work(({ data, attempts }) => note({ data, attempts }), options),
+  'election.run': (client, { key }, note, options) =>
+    client.election(key).run(async (lease) => {
+      note({ token: String(lease.token) })
+      await untilAborted(lease.signal)
+    }, options),
+  'assignment.run': (client, { group, id }, note, options) => {
+    const consume = async (owned) => {
+      await owned.commit(7)
+      note({ partition: owned.partition, epoch: String(owned.epoch), offset: owned.offset?.toString() })
+      await untilAborted(owned.signal)
+    }
+    return client.assignment(group).member(id).run(consume, options)
+  },
+  'assignment.plan': (client, { group }, note, options) =>
+    client.assignment(group).planWith(({ members, resources }) => {
+      note({ members: members.length })
+      return [{ resource: resources[0].resource, partition: 0, members: [members[0].id] }]
+    }, options),
 }
 
 /** One function for each operation. `made` has the clients, watches, leases and jobs by their names. */
@@ -123,6 +150,22 @@ const operations = {
   },
   ack: (step, { made }) => made.get(step.job).ack(),
   nack: (step, { made }) => made.get(step.job).nack(step.reason, pick(step, 'delay_ms')),
+  serve(step, { client, made }) {
+    const calls = new EventEmitter()
+    const notes = on(calls, 'call')
+    const stop = new AbortController()
+    const note = (what) => calls.emit('call', what)
+    const running = loops[step.kind](client, step.args, note, { signal: stop.signal })
+    made.set(step.service, { notes, running, stop })
+  },
+  async called(step, { made, signal }) {
+    const late = once(signal, 'abort').then(() => assert.fail('no call in time'))
+    return (await Promise.race([made.get(step.service).notes.next(), late])).value[0]
+  },
+  async end(step, { made }) {
+    made.get(step.service).stop.abort()
+    await made.get(step.service).running
+  },
   request: async (step, { client, signal }) =>
     parse(await client.requestJson(step.name, stringify(step.args), { signal })),
 }

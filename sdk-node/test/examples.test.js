@@ -69,15 +69,20 @@ test('the code in README.md runs twice, and prints what it says', async (t) => {
 test('the service of README.md leads, works and stops', async (t) => {
   const service = blocks(readme).find((block) => block.includes('function serve('))
   const start = `
+    import { setTimeout as sleep } from 'node:timers/promises'
     await client.queue('mail').put('for the service')
+    let stopped = 0
     let running = 0
     async function report(...args) {
-      if (++running === 2) process.kill(process.pid, 'SIGTERM')
+      if (++running === 3) process.kill(process.pid, 'SIGTERM')
       await sleep(60_000, null, { signal: args.at(-1) }).catch(() => console.log('stopped'))
+      // The leader and the member end at once, and the job at a second signal, which ends its grace period.
+      if (++stopped === 2) process.kill(process.pid, 'SIGTERM')
+      return 1
     }
-    await serve(client, report, report)`
+    await serve(client, report, report, report)`
 
-  assert.equal(await runBlock(service + start, await app(t)), 'stopped\nstopped\n')
+  assert.equal(await runBlock(service + start, await app(t)), 'stopped\nstopped\nstopped\n')
 })
 
 test('the provider of docs/flags.md starts with the flags of the cluster', async (t) => {

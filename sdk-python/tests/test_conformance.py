@@ -82,10 +82,41 @@ def replaced(value, replace):
     return [replaced(inner, replace) for inner in value] if isinstance(value, list) else value
 
 
+def loop(client, kind, args, notes):
+    """Returns a loop with the function that the README of the scenarios describes."""
+
+    async def work(job):
+        notes.put_nowait({"data": job.data, "attempts": job.attempts})
+
+    async def lead(lease):
+        notes.put_nowait({"token": str(lease.token)})
+        await asyncio.Event().wait()
+
+    async def consume(owned):
+        await owned.commit(7)
+        offset = None if owned.offset is None else str(owned.offset)
+        notes.put_nowait({"partition": owned.partition, "epoch": str(owned.epoch), "offset": offset})
+        await asyncio.Event().wait()
+
+    async def plan(problem):
+        notes.put_nowait({"members": len(problem.members)})
+        return {(problem.resources[0].resource, 0): [problem.members[0].id]}
+
+    match kind:
+        case "queue.work":
+            return client.queue(args["key"]).work(work)
+        case "election.run":
+            return client.election(args["key"]).run(lead)
+        case "assignment.run":
+            return client.assignment(args["group"]).member(args["id"]).run(consume)
+    return client.assignment(args["group"]).plan_with(plan)
+
+
 class Scenario:
     def __init__(self, server):
         self.server = server
         self.clients, self.watches, self.leases, self.jobs, self.tasks, self.saved = {}, {}, {}, {}, {}, {}
+        self.services = {}
 
     async def run(self, step):
         operation = step["do"]
@@ -175,6 +206,19 @@ class Scenario:
     async def do_nack(self, client, step):
         delay = step["delay_ms"] / 1000 if "delay_ms" in step else None
         return await self.jobs[step["job"]].nack(step.get("reason"), delay=delay)
+
+    async def do_serve(self, client, step):
+        notes = asyncio.Queue()
+        self.services[step["service"]] = asyncio.create_task(loop(client, step["kind"], step["args"], notes)), notes
+
+    async def do_called(self, client, step):
+        return await self.services[step["service"]][1].get()
+
+    async def do_end(self, client, step):
+        task, _ = self.services[step["service"]]
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
 
     async def do_request(self, client, step):
         return await client._request(step["name"], **step["args"])

@@ -15,6 +15,7 @@ import pytest
 from openfeature import api
 
 import quorate
+from waiting import wait_until
 
 FOLDER = Path(__file__).parent.parent
 PROGRAMS = sorted((FOLDER / "examples").glob("*.py"))
@@ -110,17 +111,20 @@ async def report(*_):
     print("running")
     await asyncio.Event().wait()
 
-asyncio.run(serve(report, report))
+asyncio.run(serve(report, report, report))
 """
     queue = observer.queue("mails")
     queue.put("for the service")
 
     with running(block_with(README, "def serve(") + start) as process:
-        assert [process.stdout.readline() for _ in range(2)] == ["running\n"] * 2
+        assert [process.stdout.readline() for _ in range(3)] == ["running\n"] * 3
+        process.terminate()
+        # The leader ends at once, and the job at a second signal, which ends its grace period.
+        wait_until(lambda: observer.election("scheduler").leader() is None)
         process.terminate()
         assert process.wait() == 0
 
-    assert observer.election("scheduler").leader() is None
+    assert observer.assignment("service").members() == []
     with queue.take() as job:
         assert job.attempts == 1
 

@@ -51,6 +51,7 @@ actor ScenarioRun {
     var jobs: [String: Job<JSONValue>] = [:]
     var watches: [String: Changes.Iterator] = [:]
     var tasks: [String: Task<JSONValue, any Error>] = [:]
+    var loops: [String: ScenarioLoop] = [:]
     var saved: [String: JSONValue] = [:]
 
     init(cluster: Cluster) { self.cluster = cluster }

@@ -47,19 +47,21 @@ struct Mail: Codable, Sendable { var to: String }
     @Test func aServiceLeadsAgainAfterALoss() async throws {
         let (client, other) = (try await connect(), try await connect())
         let election = try client.election("service", data: "host")
+        let mails = client.queue("service", of: Mail.self)
+        let group = client.assignment("service")
+        try await group.create("orders", ResourceSettings(partitions: 1))
         let (terms, report) = AsyncStream.makeStream(of: UInt64?.self)
         let service = Task {
             @Sendable func schedule() async throws {
                 report.yield(client.session)
                 try await Task.sleep(for: .seconds(600))
             }
-            while !Task.isCancelled {
-                do {
-                    try await election.lead { _ in try await schedule() }
-                } catch let error as QuorateError {
-                    print("not leading:", error)
-                    try await Task.sleep(for: .seconds(1))
-                }
+            @Sendable func send(_ mail: Mail) async throws {}
+            @Sendable func consume(_ owned: ActivePartition) async throws {}
+            try await withThrowingDiscardingTaskGroup { loops in
+                loops.addTask { try await election.run { _ in try await schedule() } }
+                loops.addTask { try await mails.work(concurrency: 8) { job in try await send(job.data()) } }
+                loops.addTask { try await group.member("worker-1").run { owned in try await consume(owned) } }
             }
         }
 
@@ -70,7 +72,8 @@ struct Mail: Codable, Sendable { var to: String }
         #expect(second != nil && second != first)
 
         service.cancel()
-        _ = await service.result
+        try await service.value
+        try await wait(for: "the member has left") { try await group.members().isEmpty }
     }
 
     @Test func queuesAndWatches() async throws {

@@ -65,6 +65,8 @@ struct ScenarioStep {
         case "finish": return try await run.tasks[text("task")]?.value ?? .null
         case "cancel": await run.tasks[text("task")]?.cancel()
         case "next": return try await run.nextChange(text("watch"))
+        case "called": return try await run.nextCall(text("service"))
+        case "end": try await run.loops[text("service")]?.end()
         case "stop": await run.keep(watch: text("watch"), nil)
         case "release": try await run.leases[text("lease")]?.release()
         case "lost": _ = try await run.leases[text("lease")]?.lost()
@@ -150,6 +152,7 @@ struct ScenarioStep {
             guard let job = jobs.first.map(Job<JSONValue>.init(native:)) else { return .null }
             await run.keep(job: text("job"), job)
             return ["data": try job.data(), "attempts": .integer(Int64(job.attempts))]
+        case "serve": await run.serve(text("service"), client, kind: text("kind"), arguments: fields["args"])
         case "request":
             let (name, arguments) = (text("name"), try arguments)
             return try decoded(

@@ -3,6 +3,8 @@
 //!
 //! Not here: anything that the scenarios' README doesn't describe.
 
+mod services;
+
 use std::{
     collections::HashMap,
     fs,
@@ -81,6 +83,7 @@ struct Objects {
     watches: Mutex<HashMap<String, Arc<Batches<Change>>>>,
     leases: Mutex<HashMap<String, Arc<Lease>>>,
     jobs: Mutex<HashMap<String, Arc<Job>>>,
+    services: Mutex<HashMap<String, Arc<services::Running>>>,
 }
 
 struct Scenario {
@@ -349,6 +352,13 @@ fn run_recipe(
             )?
             .into()
         }
+        "serve" => {
+            let running = services::Running::start(client, text(&step["kind"]), &args)?;
+            put(&objects.services, &step["service"], running);
+            Value::Null
+        }
+        "called" => get(&objects.services, &step["service"]).next_call(),
+        "end" => get(&objects.services, &step["service"]).end()?.into(),
         "request" => {
             let result = wait(client.request(&text(&step["name"]), &args), cancelled)?;
             serde_json::from_str(&result).expect("JSON")

@@ -105,7 +105,15 @@ impl Client {
     /// The election of this key.
     pub fn election(&self, key: impl Into<String>) -> Election {
         let instance = Instance::new(self, "election");
-        Election { instance, key: key.into(), id: None, data: None, priority: 0, timeout: None, period: None }
+        Election {
+            instance,
+            key: key.into(),
+            id: None,
+            data: None,
+            priority: 0,
+            timeout: None,
+            period: None,
+        }
     }
 }
 

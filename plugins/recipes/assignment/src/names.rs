@@ -178,7 +178,12 @@ pub(crate) fn dimension(store: &mut Store, name: &str) -> Result<usize, Failure>
 }
 
 /// Returns the bits of tags, from a list of names. The tags with the bits `kept` stay.
-pub(crate) fn tag_bits(store: &mut Store, field: &str, tags: &Json, kept: u64) -> Result<u64, Failure> {
+pub(crate) fn tag_bits(
+    store: &mut Store,
+    field: &str,
+    tags: &Json,
+    kept: u64,
+) -> Result<u64, Failure> {
     let wrong = || Failure::bad_arguments(format!("`{field}` is a list of names"));
     let tags = tags.as_list().ok_or_else(wrong)?;
     if tags.len() > TAGS_MAX {

@@ -67,7 +67,8 @@ impl Election {
             };
 
             let outcome = self.lead(service, &about, &guard, &function).await;
-            if let Some(loss) = guard.loss().filter(|_| self.instance.client.end_reason().is_none()) {
+            if let Some(loss) = guard.loss().filter(|_| self.instance.client.end_reason().is_none())
+            {
                 service.report(format_args!("{about}: no longer the leader: {loss}"));
             }
             if let Some(guard) = Arc::into_inner(guard) {

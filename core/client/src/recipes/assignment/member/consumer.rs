@@ -241,7 +241,11 @@ where
     }
 
     /// Runs the function for a partition, and again after each failure.
-    async fn own(&self, order: &Order, interruption: &watch::Receiver<Option<String>>) -> Result<()> {
+    async fn own(
+        &self,
+        order: &Order,
+        interruption: &watch::Receiver<Option<String>>,
+    ) -> Result<()> {
         let about = name_of(order);
         let client = &self.member.assignment.instance.client;
         let mut retries = Retries::new(self.service, client);

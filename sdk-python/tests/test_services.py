@@ -1,0 +1,140 @@
+"""The loops ``work`` and ``run`` in Python's own ways: tasks, threads, signals, logs. And namespaces."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+import warnings
+
+import pytest
+
+import quorate
+from quorate import errors, sync
+from waiting import LIMIT, until, wait_until
+
+
+async def test_a_failure_is_logged_and_the_item_is_tried_again(quorate_target, caplog):
+    done = asyncio.Event()
+
+    async def send(job):
+        if job.attempts == 1:
+            raise ConnectionError("no mail server")
+        done.set()
+
+    async with quorate.connect() as client:
+        queue = client.queue("mails")
+        await queue.configure(retry_delay=0)
+        await queue.put("hello")
+        working = asyncio.create_task(queue.work(send))
+        await done.wait()
+
+    await working  # Closing the client ends the loop.
+    assert any(record.exc_info and record.exc_info[0] is ConnectionError for record in caplog.records)
+
+
+async def test_a_cancellation_lets_jobs_finish_and_a_second_one_gives_them_back(quorate_target):
+    started = asyncio.Queue()
+    may_finish = asyncio.Event()
+
+    async def send(job):
+        started.put_nowait(job.data)
+        await (may_finish if job.data == "short" else asyncio.Event()).wait()
+
+    async with quorate.connect() as client:
+        queue = client.queue("mails")
+        await queue.put("short", "endless", "waiting")
+        working = asyncio.create_task(queue.work(send, concurrency=2, grace=600))
+        assert {await started.get(), await started.get()} == {"short", "endless"}
+
+        working.cancel()
+        await client.sync()
+        may_finish.set()
+
+        async def one_is_left():
+            return (await queue.stats()).in_flight == 1
+
+        await until(one_is_left)
+        working.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await working
+        assert [(job.data, job.attempts) for job in await queue.try_take(9)] == [("endless", 1), ("waiting", 1)]
+
+
+async def test_a_loop_that_can_never_work_raises(quorate_target):
+    async with quorate.connect() as client:
+        with pytest.raises(errors.BadArgumentsError, match="1 to 1024"):
+            await client.queue("mails").work(print, concurrency=0)
+        with pytest.raises(errors.NotFoundError, match="create a resource"):
+            await client.assignment("none").member("w1").run(print)
+        with pytest.raises(TypeError, match="expected a function"):
+            await client.election("cron").run(None)
+
+
+def test_a_thread_learns_of_its_cancellation_and_leads_again(quorate_target):
+    tokens = []
+
+    def lead(lease):
+        tokens.append(lease.token)
+        assert lease.lost()
+        lease.check()
+
+    with sync.connect() as client:
+        election = client.election("cron")
+        running = threading.Thread(target=election.run, args=(lead,))
+        running.start()
+        wait_until(lambda: tokens)
+        election.depose()
+        wait_until(lambda: len(tokens) == 2)
+
+    running.join(LIMIT)
+    assert not running.is_alive()
+    assert tokens[0] < tokens[1]
+
+
+@pytest.mark.parametrize(("rest", "code"), [("", 0), ("time.sleep(600)", -signal.SIGTERM)])
+def test_sigterm_stops_a_loop_in_order_and_ends_the_program(quorate_target, rest, code):
+    program = f"""
+import time
+from quorate import sync
+def lead(lease):
+    print("leading", flush=True)
+    print(lease.lost(), flush=True)
+client = sync.connect(timeout=300)
+client.election("cron").run(lead)
+{rest}
+"""
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(folder for folder in sys.path if folder)}
+    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, text=True, env=environment) as child:
+        try:
+            assert child.stdout.readline() == "leading\n"
+            child.terminate()
+            assert child.wait(60) == code
+            assert child.stdout.read() == "the service is stopping\n"
+        finally:
+            child.kill()
+
+    with sync.connect() as client:
+        assert client.election("cron").leader() is None
+
+
+@pytest.mark.parametrize("run", [1, 2])
+def test_each_test_has_an_empty_state(quorate_target, run):
+    with sync.connect(quorate_target) as client:
+        assert client.children("/") == []
+        assert client.queue("q").try_take() == []
+        client.create("/left-behind")
+        client.queue("q").put(run)
+
+
+def test_a_plain_path_has_one_warning_with_the_remedy(endpoints, key):
+    with sync.connect(f"{endpoints}/prod") as client, warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        client.exists("/")
+        assert not caught
+
+        client.lock(key)
+        client.queue(key)
+        assert ["?namespace=prod" in str(warning.message) for warning in caught] == [True]
+        assert caught[0].filename == __file__
