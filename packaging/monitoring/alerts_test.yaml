@@ -25,6 +25,18 @@ tests:
         values: '0x90'
       - series: 'quorate_part_moving_partitions'
         values: '0x90'
+      - series: 'quorate_part_lag'
+        values: '5000x90'
+      - series: 'quorate_queue_ready_items'
+        values: '200x90'
+      - series: 'quorate_queue_oldest_ready_seconds'
+        values: '30x90'
+      - series: 'quorate_queue_dead_letters'
+        values: '0x90'
+      - series: 'quorate_lock_oldest_waiter_seconds'
+        values: '5x90'
+      - series: 'quorate_backlogs_incomplete'
+        values: '0x90'
       - series: 'quorate_raft_leader_changes_total'
         values: '1x90'
       - series: 'quorate_raft_follower_lag_entries{peer="2"}'
@@ -266,6 +278,78 @@ tests:
         eval_time: 70m
         exp_samples:
           - labels: '{alertname="QuoratePartitionMovesStuck"}'
+            value: 1
+  - name: QuorateQueueItemsOld
+    interval: 1m
+    input_series:
+      - *running
+      - series: 'quorate_queue_oldest_ready_seconds{recipe="queue",queue="mails"}'
+        values: '0+60x30'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - labels: '{alertname="QuorateQueueItemsOld"}'
+            value: 1
+  - name: QuorateQueueLong
+    interval: 1m
+    input_series:
+      - *running
+      - series: 'quorate_queue_ready_items{recipe="queue@prod",queue="mails"}'
+        values: '90000x20'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{alertname="QuorateQueueLong"}'
+            value: 1
+  - name: QuorateDeadLetters
+    interval: 1m
+    input_series:
+      - *running
+      - series: 'quorate_queue_dead_letters{recipe="queue",queue="mails"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{alertname="QuorateDeadLetters"}'
+            value: 1
+  - name: QuorateLockWaitsLong
+    interval: 1m
+    input_series:
+      - *running
+      - series: 'quorate_lock_oldest_waiter_seconds{recipe="lock"}'
+        values: '0+60x30'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - labels: '{alertname="QuorateLockWaitsLong"}'
+            value: 1
+  - name: QuorateGroupLagGrows
+    interval: 1m
+    input_series:
+      - *running
+      - series: 'quorate_part_lag{group="shop"}'
+        values: '0+100x80'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - labels: '{alertname="QuorateGroupLagGrows"}'
+            value: 1
+  - name: QuorateBacklogsIncomplete
+    interval: 1m
+    input_series:
+      - *running
+      - series: 'quorate_backlogs_incomplete'
+        values: '1x80'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - labels: '{alertname="QuorateBacklogsIncomplete"}'
             value: 1
   - name: QuorateVersionsDiffer
     interval: 1m

@@ -12,6 +12,7 @@ const ROWS: &[(&str, &[&str])] = &[
     ("Disk", &["wal_", "db_", "disk_", "snapshot_"]),
     ("Clients", &["session", "connections", "watch", "ephemerals"]),
     ("Partitions", &["part_"]),
+    ("Queues and locks", &["queue_", "lock_", "backlogs_"]),
     ("Data and process", &[""]),
 ];
 

@@ -14,7 +14,10 @@ use quorate_common::meters::{Bound, Meters, Op, Outcome, Proto};
 use quorate_model::Code;
 use quorate_node::{
     metrics::{self, Numbers},
-    recipes::partitions::GroupCount,
+    recipes::{
+        backlogs::{Backlogs, LockCount, QueueCount},
+        partitions::GroupCount,
+    },
 };
 
 /// A metric, as `/metrics` describes it.
@@ -82,6 +85,11 @@ fn page_with_every_metric() -> String {
         snapshot_age_seconds: Some(61),
         watches: vec![("children", 3)],
         groups: vec![GroupCount::default()],
+        backlogs: Backlogs {
+            queues: vec![QueueCount::default()],
+            locks: vec![LockCount::default()],
+            is_incomplete: false,
+        },
         failing_recipes: vec![metrics::FailingRecipe::default()],
         ..Numbers::default()
     };

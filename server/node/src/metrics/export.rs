@@ -20,12 +20,15 @@ use prometheus_client::{
 use quorate_common::counters::{BUCKETS, Distribution, Meters};
 
 use super::{FailingRecipe, Numbers, cpu_seconds, resident_bytes};
-use crate::recipes::partitions::GroupCount;
+use crate::recipes::{
+    backlogs::{Backlogs, LockCount, QueueCount},
+    partitions::GroupCount,
+};
 
 /// A metric of each group: its name, its help text and how to read its value.
 type GroupGauge = (&'static str, &'static str, fn(&GroupCount) -> u64);
 
-const GROUP_GAUGES: [GroupGauge; 6] = [
+const GROUP_GAUGES: [GroupGauge; 7] = [
     ("part_members", "Connected members of a group that shares partitions", |group| group.members),
     (
         "part_members_away",
@@ -45,6 +48,32 @@ const GROUP_GAUGES: [GroupGauge; 6] = [
         "part_plan_failing",
         "On the leader: 1 while plans for a group fail, and its status has the reason",
         |group| u64::from(group.is_plan_failing),
+    ),
+    ("part_lag", "Reported ends minus committed offsets, summed over a group", |group| group.lag),
+];
+
+/// A metric of queues or locks: its name, its help text, its unit and how to read its value.
+type BacklogGauge<T> = (&'static str, &'static str, Option<Unit>, fn(&T) -> u64);
+
+const QUEUE_GAUGES: [BacklogGauge<QueueCount>; 4] = [
+    ("queue_ready_items", "Items of a queue that can be taken", None, |queue| queue.ready),
+    ("queue_in_flight_items", "Items that are being worked on", None, |queue| queue.in_flight),
+    ("queue_dead_letters", "Items of a queue that have failed too often", None, |queue| queue.dead),
+    (
+        "queue_oldest_ready",
+        "How long the oldest ready item of a queue has been ready; 0 without one",
+        Some(Unit::Seconds),
+        |queue| queue.oldest_seconds,
+    ),
+];
+
+const LOCK_GAUGES: [BacklogGauge<LockCount>; 2] = [
+    ("lock_waiters", "Waiters at all locks of a recipe instance", None, |locks| locks.waiters),
+    (
+        "lock_oldest_waiter",
+        "How long the oldest waiter at a lock has been waiting; 0 without one",
+        Some(Unit::Seconds),
+        |locks| locks.oldest_seconds,
     ),
 ];
 
@@ -147,6 +176,7 @@ impl Collector for NodeMetrics {
         encode_certificates(&mut out, now)?;
         encode_failing_recipes(&mut out, &now.failing_recipes)?;
         encode_groups(&mut out, now)?;
+        encode_backlogs(&mut out, &now.backlogs)?;
         encode_counters(&mut out, now, meters)?;
         encode_histograms(&mut out, now, meters)?;
         encode_requests(&mut out, meters)
@@ -377,6 +407,31 @@ fn encode_groups(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result 
         }
     }
     Ok(())
+}
+
+/// Encodes the gauges of queues and locks.
+fn encode_backlogs(out: &mut DescriptorEncoder<'_>, backlogs: &Backlogs) -> fmt::Result {
+    let Backlogs { queues, locks, is_incomplete } = backlogs;
+    let gauge = |value: u64| ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
+
+    for (name, help, unit, value) in QUEUE_GAUGES.iter().filter(|_| !queues.is_empty()) {
+        let mut family = out.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
+        for count in queues {
+            let labels = [("recipe", count.instance.as_str()), ("queue", count.queue.as_str())];
+            gauge(value(count)).encode(family.encode_family(&labels)?)?;
+        }
+    }
+
+    for (name, help, unit, value) in LOCK_GAUGES.iter().filter(|_| !locks.is_empty()) {
+        let mut family = out.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
+        for count in locks {
+            let labels = [("recipe", count.instance.as_str())];
+            gauge(value(count)).encode(family.encode_family(&labels)?)?;
+        }
+    }
+
+    let help = "1 if there are too many queues or locks for all their backlogs to be reported";
+    encode_gauge(out, "backlogs_incomplete", help, None, u64::from(*is_incomplete))
 }
 
 /// Encodes the counters without labels, and the longest sync.

@@ -9,7 +9,7 @@ mod export;
 pub use export::{encode, to_text_format};
 use quorate_common::counters::Distribution;
 
-use crate::recipes::partitions::GroupCount;
+use crate::recipes::{backlogs::Backlogs, partitions::GroupCount};
 
 /// The state of a node, as the metrics report it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -78,6 +78,8 @@ pub struct Numbers {
     pub disk_free_bytes: Option<u64>,
     /// Groups that share partitions.
     pub groups: Vec<GroupCount>,
+    /// What waits in queues and at locks.
+    pub backlogs: Backlogs,
     /// Recipe instances that are suspended or degraded.
     pub failing_recipes: Vec<FailingRecipe>,
 }

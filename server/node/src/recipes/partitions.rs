@@ -5,11 +5,12 @@
 //! partition; clients read that from the znodes.
 
 use quorate_planner::layout::{
-    Entry, Group, PAGE_PARTITIONS, Presence, Proposal, SEAT_BYTES, Settings, entry_bytes, presence,
+    Entry, Group, PAGE_PARTITIONS, Presence, Proposal, SEAT_BYTES, Settings, entry_bytes, lag,
+    presence,
 };
 use quorate_tree::{View, recipe::InstanceInfo};
 
-use super::{plan_failures::GroupKey, planning::GroupLayout};
+use super::{instances_of, plan_failures::GroupKey, planning::GroupLayout};
 
 /// Maximum number of groups that are counted, in the order of their names: each is a label of
 /// several metrics.
@@ -32,6 +33,8 @@ pub struct GroupCount {
     pub unowned: u64,
     /// Number of partitions that are still moving to the members of the plan.
     pub moving: u64,
+    /// Sum of the distances from the committed offsets to the reported ends.
+    pub lag: u64,
     /// Whether this node leads, and its last plan for the group has failed.
     pub is_plan_failing: bool,
 }
@@ -56,10 +59,7 @@ impl GroupLayout for AssignmentLayout {
 
 /// Returns the instances that have the assignment's layout.
 fn assignments(view: &View) -> impl Iterator<Item = InstanceInfo> {
-    view.instances().filter(|instance| {
-        let plugin = instance.facts.plugin.and_then(|id| view.plugin(id));
-        plugin.is_some_and(|plugin| plugin.descriptor.name == "assignment")
-    })
+    instances_of(view, "assignment")
 }
 
 /// Counts the first groups of all instances that have the assignment's layout.
@@ -126,6 +126,9 @@ fn count(view: &View, instance: &InstanceInfo, name: &str) -> Option<GroupCount>
                 owned += u64::from(entry.leader().is_some());
                 settled += u64::from(entry.is_settled());
             }
+
+            let offsets = view.peek_data(&format!("{path}/o/{page:04}")).unwrap_or_default();
+            count.lag = count.lag.saturating_add(lag(offsets));
         }
 
         let partitions = u64::from(settings.partitions);

@@ -2,7 +2,10 @@
 //!
 //! Not here: their names and formats (`metrics/export.rs`).
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use quorate_common::counters::Distribution;
 use quorate_model::Code;
@@ -12,7 +15,7 @@ use tokio::time::Instant;
 use crate::{
     metrics::{FailingRecipe, Numbers},
     node::NodeContext,
-    recipes::partitions,
+    recipes::{backlogs::Backlogs, partitions},
 };
 
 /// Maximum time that the metrics wait for a state.
@@ -42,6 +45,7 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
         .filter_map(|snapshot| std::fs::metadata(snapshot.path()).ok()?.modified().ok())
         .max();
     let snapshot_age_seconds = written.map(|at| at.elapsed().unwrap_or_default().as_secs());
+    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
 
     Some(Numbers {
         has_leader: leadership.leader.is_some() && active.reader.in_service(),
@@ -82,6 +86,7 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
         certificates: context.tls().expiries(),
         disk_free_bytes: context.seams().disk.free_bytes(&context.options().data).ok(),
         groups: partitions::groups_with_failing(&view, &active.plan_failures.groups()),
+        backlogs: Backlogs::count(&view, now_ms),
         failing_recipes: view.instance_problems().into_iter().map(failing_recipe).collect(),
     })
 }
