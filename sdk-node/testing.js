@@ -1,11 +1,17 @@
 // A real cluster for tests, on free ports, without any file that stays. Absent: production settings.
 const { spawn } = require('node:child_process')
 const { randomUUID } = require('node:crypto')
+const { once } = require('node:events')
 const { accessSync, constants } = require('node:fs')
 const path = require('node:path')
 const readline = require('node:readline')
+const consumers = require('node:stream/consumers')
+const { fileURLToPath } = require('node:url')
+const { toProblem } = require('./lib/assignment')
 const check = require('./lib/check')
 const { connectLazy } = require('./lib/connect')
+const { planJson } = require('./lib/consumer')
+const { parse, toResult } = require('./lib/json')
 
 const asyncDispose = Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')
 const startOptions = { nodes: check.positive, timeoutMs: check.positive }
@@ -142,4 +148,47 @@ async function startServer(options) {
   }
 }
 
-module.exports = { findServer, startServer }
+/** A shell command that passes each problem to descriptor 3, and the answer back. */
+const RELAY = `while problem=$(head -n 1) && [ -n "$problem" ]; do
+  printf '%s\\n' "$problem" >&3 && head -n 1 <&3 || exit
+done`
+
+/** Answers each problem with a line. If the planner throws, the line is empty, which ends the simulation. */
+async function answer(planner, channel, signal) {
+  // A simulation that has ended reports the reason itself.
+  channel.on('error', () => {})
+  for await (const line of readline.createInterface({ input: channel })) {
+    let plan = ''
+    try {
+      plan = planJson(await planner(toProblem(parse(line)), { signal }))
+    } finally {
+      channel.write(`${plan}\n`)
+    }
+  }
+}
+
+/** Runs `quorate part simulate` with a function for `planWith`, which is called in this process. Returns the report. */
+async function simulate(scenarioFile, planner) {
+  const file = scenarioFile instanceof URL ? fileURLToPath(scenarioFile) : check.text('scenarioFile', scenarioFile)
+  check.callback('planner', planner)
+  const args = ['part', 'simulate', '--output', 'json', '--planner', RELAY, '--', file]
+  const simulation = spawn(findServer(), args, { stdio: ['ignore', 'pipe', 'pipe', 'pipe'] })
+  const channel = simulation.stdio[3]
+
+  const ended = new AbortController()
+  simulation.once('exit', () => ended.abort())
+  try {
+    const [[code], report, errors] = await Promise.all([
+      once(simulation, 'exit'),
+      consumers.text(simulation.stdout),
+      consumers.text(simulation.stderr),
+      answer(planner, channel, ended.signal),
+    ])
+    if (code !== 0) throw new Error(`the simulation has failed: ${errors.trim()}`)
+    return toResult(parse(report))
+  } finally {
+    channel.destroy()
+  }
+}
+
+module.exports = { findServer, simulate, startServer }

@@ -1,4 +1,4 @@
 // `testing.js` for ESM.
 import testing from './testing.js'
 
-export const { findServer, startServer } = testing
+export const { findServer, simulate, startServer } = testing

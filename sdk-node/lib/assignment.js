@@ -29,11 +29,18 @@ const settings = {
   memberMax: uint32,
   tolerance: uint32,
   apart: check.texts,
+  together: check.text,
   states: (name, value) => Object.entries(numbers(check.positive)(name, value)),
   config: check.json,
 }
 
-const groupSettings = { handoverMs: check.positive, movesMax: uint32, lostMax: uint32 }
+const groupSettings = {
+  handoverMs: check.positive,
+  movesMax: uint32,
+  lostMax: uint32,
+  stepInMs: check.count,
+  confirmMs: check.count,
+}
 
 const joining = {
   region: check.text,
@@ -58,7 +65,7 @@ function list(name, value, table) {
 }
 
 // The names of limits, weights and rules aren't converted, because users choose them.
-const toMember = ({ limits = {}, ...member }) => ({ tags: [], ...toResult(member), limits })
+const toMember = ({ limits = {}, ...member }) => ({ tags: [], unconfirmed: 0, ...toResult(member), limits })
 const toOwner = ({ member, ...owner }) => ({ ...toResult(owner), member: toMember(member) })
 const toPartition = (partition) => ({ leader: null, targets: null, ...toResult(partition) })
 const toPlan = ({ refused = {}, ...plan }) => ({ ...toResult(plan), refused })
@@ -74,6 +81,7 @@ const toResource = ({ pins = {}, states, ...resource }) => {
     tags: [],
     near: [],
     apart: [],
+    together: null,
     config: null,
     ...info,
     pins,
@@ -82,7 +90,9 @@ const toResource = ({ pins = {}, states, ...resource }) => {
 }
 const toGroup = ({ plans = [], ...group }) => {
   const none = { resources: [], maintenance: null, planning: null, movesMax: 0, lostMax: 0 }
-  return { ...none, ...toResult(group), plans: plans.map(toPlan) }
+  const planner = { planner: null, plannerDue: null, plannerDueMs: null, plannerFailure: null }
+  const times = { stepInMs: 10_000, confirmMs: 0, overdueReleases: 0 }
+  return { ...none, ...planner, ...times, ...toResult(group), plans: plans.map(toPlan) }
 }
 const toProblem = ({ inputs, members, resources }) => ({
   inputs: BigInt(inputs),
@@ -164,6 +174,19 @@ class PartitionMembership extends Lease {
     }
     const { path, token } = await this.#ask('assignment.fence', args, options)
     return { paths: [path], token: BigInt(token) }
+  }
+
+  /** Reports the loads of its partitions, which the strategy `weighted` balances and planners see. */
+  async reportLoad(resource, loads, options) {
+    const { signal, dimension } = check.options(options, { dimension: check.text, ...waiting })
+    const pairs = list('loads', loads, { partition: uint32, load: uint32 })
+    const args = { resource: check.text('resource', resource), loads: pairs, dimension }
+    await this.#ask('assignment.report_load', args, { signal })
+  }
+
+  /** Gives its partitions to others before it stops. Returns false if no member can take the rest. */
+  async drain(options) {
+    return this.#ask('assignment.drain_own', {}, options)
   }
 }
 
@@ -260,7 +283,7 @@ class Assignment {
   /** Creates a resource, and the group if it is the first. It has one partition by default. */
   async create(resource, options) {
     const args = { resource: check.text('resource', resource), partitions: 1 }
-    await this.#request('assignment.create', args, options, { table: settings })
+    await this.#request('assignment.create', args, options, { table: { ...settings, ifAbsent: check.flag } })
   }
 
   /** Changes settings of a resource. What isn't given stays. */
@@ -344,10 +367,19 @@ class Assignment {
     await this.#request('assignment.commit', all, options, { table: { rewind: check.flag } })
   }
 
-  /** Stores where partitions end. The lag is counted from there. */
+  /** Sets offsets to any value: those of some partitions, or one for all. Their owners get new epochs. */
+  async setOffsets(resource, offsets, options) {
+    const args = Array.isArray(offsets)
+      ? { offsets: list('offsets', offsets, { partition: uint32, offset: check.id }) }
+      : { all: check.id('offsets', offsets) }
+    await this.#request('assignment.set_offsets', { resource: check.text('resource', resource), ...args }, options)
+  }
+
+  /** Stores where partitions end. The lag is counted from there. Ends go back only with `reset`. */
   async ends(resource, ends, options) {
     const args = { ends: list('ends', ends, { partition: uint32, end: check.id }) }
-    await this.#request('assignment.ends', { resource: check.text('resource', resource), ...args }, options)
+    const all = { resource: check.text('resource', resource), ...args }
+    await this.#request('assignment.ends', all, options, { table: { reset: check.flag } })
   }
 
   /** Returns how far each partition is processed. */
@@ -382,4 +414,4 @@ class Assignment {
   }
 }
 
-module.exports = { Assignment, PartitionMembership, RoutingTable }
+module.exports = { Assignment, PartitionMembership, RoutingTable, toProblem }

@@ -114,6 +114,16 @@ class Queue {
     return this.#recipe.request('queue.configure', {}, options, { ...table, ...delays })
   }
 
+  /** Lists up to `max` ready items in the order in which they would be taken, without taking them. */
+  async peek(options) {
+    return this.#recipe.request('queue.peek', {}, options, { max: check.positive })
+  }
+
+  /** Removes the ready and the delayed items. Returns their number. */
+  async purge(options) {
+    return this.#recipe.request('queue.purge', {}, options)
+  }
+
   /** Lists the items that failed too often. */
   async deadLetters(options) {
     return this.#recipe.request('queue.dead_letters', {}, options)
@@ -122,6 +132,11 @@ class Queue {
   /** Makes a dead letter an item again. */
   async revive(id, options) {
     await this.#recipe.request('queue.revive', { id: check.text('id', id) }, options)
+  }
+
+  /** Makes all dead letters items again. Returns their number. */
+  async reviveAll(options) {
+    return this.#recipe.request('queue.revive_all', {}, options)
   }
 
   /** Removes a dead letter. */

@@ -11,7 +11,7 @@ const { until, useServer } = require('./helper')
 
 const open = useServer({ own: true })
 const component = path.join(__dirname, '../../examples/rate-limiter/rate-limiter.wasm')
-const modules = ['admin', 'assignment', 'client', 'flags', 'lease', 'leases', 'recipes', 'stream', 'values']
+const modules = ['admin', 'assignment', 'client', 'consumer', 'flags', 'lease', 'leases', 'recipes', 'stream', 'values']
 
 /** Returns the names of all public methods, each with a mock that counts its calls. */
 function countCalls(t) {
@@ -144,6 +144,12 @@ async function queues(client) {
   await queue.revive(revived.id)
   await queue.discard(discarded.id)
   await queue.ackAll(await queue.tryTakeBatch(2))
+
+  await queue.put(7)
+  assert(await (await queue.take()).nack())
+  assert.equal(await queue.reviveAll(), 1)
+  assert.equal((await queue.peek())[0].data, 7)
+  assert.equal(await queue.purge(), 1)
   await queue.stats()
   await queue.delete()
 }
@@ -187,6 +193,7 @@ async function partitions(client) {
   for (const read of ['groups', 'info', 'members', 'problem']) await group[read]()
   await Promise.all([group.resource('r'), group.offsets('r')])
   await group.propose([{ resource: 'r', partition: 0, epoch, members: ['a'] }])
+  await member.reportLoad('r', [{ partition: 0, load: 5 }])
 
   const table = await group.table()
   await table.refresh()
@@ -198,9 +205,55 @@ async function partitions(client) {
   await group.undrain('a')
   await group.freeze()
   await group.maintenance()
+  assert.equal(await member.drain(), false)
   await member.release()
+
+  await group.setOffsets('r', [{ partition: 0, offset: 7 }])
+  assert.equal((await group.offsets('r'))[0].offset, 7n)
+  await group.setOffsets('r', 0)
+  assert.equal((await group.offsets('r'))[0].offset, 0n)
   await group.delete('r')
   await group.deleteGroup()
+}
+
+/** Runs a loop with a client of its own, which is closed when `body` has returned once. */
+async function runUntilCalled(t, loop, body) {
+  const client = await open(t)
+  let isCalled = false
+  const running = loop(client, async (argument) => {
+    const result = await body(argument)
+    isCalled = true
+    return result
+  })
+
+  await Promise.race([running, until(() => isCalled)])
+  await client.close()
+  await running
+  assert(isCalled)
+}
+
+async function loops(client, t) {
+  const nothing = () => {}
+  await client.queue('work').put(1)
+  await runUntilCalled(t, (own, body) => own.queue('work').work(body), nothing)
+  await runUntilCalled(t, (own, body) => own.election('run').run(body), nothing)
+
+  const consume = (partition) => Promise.all([partition.commit(1), partition.reportLoad(1), partition.fence()])
+  await client.assignment('run').create('r')
+  await runUntilCalled(t, (own, body) => own.assignment('run').member('a').run(body), consume)
+
+  const group = client.assignment('planned')
+  await group.create('r', { strategy: 'external' })
+  const member = await group.join('a')
+  const plan = () => [{ resource: 'r', partition: 0, members: ['a'] }]
+  await runUntilCalled(t, (own, body) => own.assignment('planned').planWith(body), plan)
+  await member.release()
+}
+
+async function namespaces({ admin }) {
+  await admin.createNamespace('n')
+  assert.deepEqual(await admin.namespaces(), ['n'])
+  await admin.removeNamespace('n')
 }
 
 async function components({ admin }) {
@@ -253,8 +306,8 @@ test('every method works with only its required arguments', { timeout: 300_000 }
   assert(mocks.has('Client.breakLock'))
   const client = await open(t)
 
-  const recipes = [locks, elections, barriers, queues, values, partitions]
-  for (const use of [znodes, session, flags, ...recipes, components, cluster, access]) {
+  const recipes = [locks, elections, barriers, queues, values, partitions, loops]
+  for (const use of [znodes, session, flags, ...recipes, namespaces, components, cluster, access]) {
     await t.test(use.name, () => use(client, t))
   }
   await client.close()

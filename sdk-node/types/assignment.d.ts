@@ -31,12 +31,27 @@ export interface PartitionMembership extends Lease, AsyncIterable<Order> {
   /**
    * Reports that one or more orders were carried out. Returns false if one doesn't hold any more; then another follows.
    * The next owner waits for the confirmation of `release`, and a follower counts only after that of `acquire`.
+   * Confirm the others too: a member that doesn't counts as hanging, and is expelled after the group's `confirmMs`.
    */
   confirm(orders: Order | Order[], options?: Waiting): Promise<boolean>
   /** Fails with `SessionExpiredError` if the membership is lost or was taken over. */
   owned(resource: string, options?: Waiting): Promise<OwnedPartition[]>
   /** For `step.guard`: the transaction is applied only while this member owns the partition. */
   fence(owned: OwnedPartition, options?: Waiting): Promise<Pick<Lease, 'paths' | 'token'>>
+  /**
+   * Reports the loads of its partitions in a dimension, `load` by default. Partitions that it doesn't own are ignored.
+   * So is a report in which no load has changed by more than a tenth.
+   */
+  reportLoad(
+    resource: string,
+    loads: { partition: number; load: number }[],
+    options?: Waiting & { dimension?: string },
+  ): Promise<void>
+  /**
+   * Gives its partitions to others before it stops; confirm the orders meanwhile. Returns true when it has none, and
+   * false if no member can take the rest. The next process with this id gets partitions again.
+   */
+  drain(options?: Waiting): Promise<boolean>
 }
 
 export interface MemberPlace {
@@ -63,6 +78,8 @@ export interface PartitionMember extends MemberPlace {
   capacity?: number
   limits: Record<string, number>
   tags: string[]
+  /** Orders that it has left unconfirmed for some seconds. Always 0 in a routing table. */
+  unconfirmed: number
 }
 
 export interface PartitionMemberOptions extends MemberPlace, Waiting {
@@ -72,7 +89,7 @@ export interface PartitionMemberOptions extends MemberPlace, Waiting {
   limits?: Record<string, number>
   /** What resources can require. */
   tags?: string[]
-  /** Takes the id from another session. */
+  /** Takes the id from another session. `graceMs` implies it. */
   takeover?: boolean
 }
 
@@ -116,8 +133,8 @@ export interface ResourceSettings {
   partitions?: number
   /** How many members have each partition. The first is its owner. 1 by default. */
   replicas?: number
-  /** `sticky` by default. */
-  strategy?: 'range' | 'round-robin' | 'sticky' | 'weighted'
+  /** `sticky` by default. `external` is for `planWith`. */
+  strategy?: 'range' | 'round-robin' | 'sticky' | 'weighted' | 'external'
   /** The replicas of a partition are in different zones of this kind. */
   spread?: 'region' | 'zone' | 'rack' | 'none'
   /** Replicas share a zone if there is no other. */
@@ -132,13 +149,16 @@ export interface ResourceSettings {
   tolerance?: number
   /** Resources that no member has together with this one. */
   apart?: string[]
+  /** A resource whose partitions have the same members as those of this one; empty for none. */
+  together?: string
   /** The names of the replicas' states with their counts, such as `{ leader: 1, follower: 2 }`. */
   states?: Record<string, number>
   /** Any JSON for the application. */
   config?: Json
 }
 
-export interface ResourceInfo extends Required<Omit<ResourceSettings, 'spread'>> {
+export interface ResourceInfo extends Required<Omit<ResourceSettings, 'spread' | 'together'>> {
+  together: string | null
   spread: 'region' | 'zone' | 'rack' | null
   frozen: boolean
   /** The leaders that were set with `pin`, by partition. */
@@ -152,6 +172,10 @@ export interface PartitionGroupSettings {
   movesMax?: number
   /** How many members may be lost before maintenance begins; 0: it never does. */
   lostMax?: number
+  /** How long partitions without an owner wait for an external planner; 10 s by default. */
+  stepInMs?: number
+  /** How long a member may leave an order unconfirmed before it is expelled: at least 1 s, or 0 for no limit. */
+  confirmMs?: number
 }
 
 /** What became of a plan. */
@@ -175,6 +199,16 @@ export interface PartitionGroupInfo extends Required<PartitionGroupSettings> {
   planning: string | null
   /** The latest plans, the newest first. */
   plans: AppliedPlan[]
+  /** The name of the elected external planner. */
+  planner: string | null
+  /** Why a plan of the external planner is due. */
+  plannerDue: string | null
+  /** For how long it has been due. */
+  plannerDueMs: number | null
+  /** Why the last plan of the external planner has failed. */
+  plannerFailure: string | null
+  /** How many releases were ever not confirmed within `handoverMs`. */
+  overdueReleases: number
 }
 
 export interface PartitionOffset {
@@ -194,7 +228,6 @@ export interface PlanningProblem {
   resources: { resource: string; replicas: number; partitions: Partition[]; weights: Record<string, number[]> }[]
 }
 
-/** A group whose members share the partitions of its resources. */
 /** A partition that a member owns, until `signal` is aborted. */
 export interface ActivePartition extends OwnedPartition {
   /** The offset that was committed when the function began. */
@@ -226,13 +259,17 @@ export type Plan = { resource: string; partition: number; members: string[] }[]
 /** Makes a plan. `signal` is aborted when it is no longer wanted. */
 export type Planner = (problem: PlanningProblem, options: { signal: AbortSignal }) => Plan | Promise<Plan>
 
+/** A group whose members share the partitions of its resources. */
 export interface Assignment {
   groups(options?: Waiting): Promise<string[]>
   info(options?: Waiting): Promise<PartitionGroupInfo>
   members(options?: Waiting): Promise<PartitionMember[]>
   resource(resource: string, options?: Waiting): Promise<ResourceInfo>
-  /** Creates a resource, and the group if it is the first. It has one partition by default. */
-  create(resource: string, options?: ResourceSettings & Waiting): Promise<void>
+  /**
+   * Creates a resource, and the group if it is the first. It has one partition by default. With `ifAbsent`, a resource
+   * with this name is no error, and keeps its settings.
+   */
+  create(resource: string, options?: ResourceSettings & Waiting & { ifAbsent?: boolean }): Promise<void>
   /** Changes settings of a resource. What isn't given stays. */
   configure(resource: string, options?: ResourceSettings & Waiting): Promise<void>
   configureGroup(options?: PartitionGroupSettings & Waiting): Promise<void>
@@ -265,14 +302,27 @@ export interface Assignment {
     offsets: { partition: number; offset: bigint | number; epoch: bigint }[],
     options?: Waiting & { rewind?: boolean },
   ): Promise<void>
-  /** Stores where partitions end. The lag is counted from there. */
-  ends(resource: string, ends: { partition: number; end: bigint | number }[], options?: Waiting): Promise<void>
+  /**
+   * Sets offsets to any value: those of some partitions, or one for all. An owner gets a new epoch, so it can't commit
+   * what it has processed meanwhile, and begins at the new offset.
+   */
+  setOffsets(
+    resource: string,
+    offsets: { partition: number; offset: bigint | number }[] | bigint | number,
+    options?: Waiting,
+  ): Promise<void>
+  /** Stores where partitions end. The lag is counted from there. Ends go back only with `reset`. */
+  ends(
+    resource: string,
+    ends: { partition: number; end: bigint | number }[],
+    options?: Waiting & { reset?: boolean },
+  ): Promise<void>
   offsets(resource: string, options?: Waiting): Promise<PartitionOffset[]>
   /** Plans the resources with the strategy `external`. Any number of processes may call this; one is elected. */
   planWith(planner: Planner, options?: LoopOptions & { name?: string; timeLimitMs?: number }): Promise<void>
   problem(options?: Waiting): Promise<PlanningProblem>
   /**
-   * Proposes other members for partitions, the leader first; 1,000 at most. Changes that break a rule are refused one by
+   * Proposes other members for partitions, the leader first; 150 at most. Changes that break a rule are refused one by
    * one. If `inputs` are still the same after the `last` piece of a plan, the cluster makes no plan of its own.
    */
   propose(

@@ -290,11 +290,19 @@ export interface Queue {
   stats(options?: Waiting): Promise<QueueStats>
   /** Changes settings. Returns all of them. */
   configure(options?: Partial<QueueSettings> & Waiting): Promise<QueueSettings>
+  /** Lists ready items in the order in which they would be taken. `max` is 10 by default, and 10,000 at most. */
+  peek<T = any>(
+    options?: Waiting & { max?: number },
+  ): Promise<{ id: string; data: T; priority: number; attempts: number }[]>
+  /** Removes the ready and the delayed items, and returns their number. Items in flight and dead letters stay. */
+  purge(options?: Waiting): Promise<number>
   deadLetters(
     options?: Waiting,
   ): Promise<{ id: string; data: Json; priority: number; attempts: number; reason: Json }[]>
   /** Makes a dead letter an item again. */
   revive(id: string, options?: Waiting): Promise<void>
+  /** Makes all dead letters items again. Returns their number. */
+  reviveAll(options?: Waiting): Promise<number>
   /** Removes a dead letter. */
   discard(id: string, options?: Waiting): Promise<void>
   /** Deletes an empty queue. */

@@ -7,6 +7,7 @@ checked by the other tests.
 import functools
 import inspect
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -160,6 +161,11 @@ def queues(client):
     queue.revive(first.id)
     queue.discard(second.id)
     queue.ack(*queue.take_batch(2))
+
+    queue.put(5)
+    assert queue.take().nack() and queue.revive_all() == 1
+    assert [item.data for item in queue.peek()] == [5]
+    assert queue.purge() == 1
     queue.stats()
     queue.delete()
 
@@ -205,6 +211,7 @@ def partitions(client):
         group.ends("r", {0: 3})
         assert group.offsets("r") and group.members() and group.problem()
         group.propose([Proposed("r", 0, order.epoch, ["a"])])
+        member.report_load("r", {0: 5})
 
         table = group.table()
         table.refresh()
@@ -216,9 +223,55 @@ def partitions(client):
         group.undrain("a")
         group.freeze()
         group.maintenance()
+        assert not member.drain()
 
+    group.set_offsets("r", {0: 7})
+    assert group.offsets("r")[0].offset == 7
     group.delete("r")
     group.delete_group()
+
+
+def run_until_called(loop, function):
+    """Runs a loop with a client of its own, which is closed when the function has returned once."""
+    called = threading.Event()
+
+    def call(argument):
+        result = function(argument)
+        called.set()
+        return result
+
+    with ThreadPoolExecutor() as threads:
+        with sync.connect() as client:
+            running = threads.submit(loop(client), call)
+            wait_until(lambda: called.is_set() or running.done())
+        running.result()
+    assert called.is_set()
+
+
+def loops(client):
+    client.queue("work").put(1)
+    run_until_called(lambda own: own.queue("work").work, lambda job: None)
+    run_until_called(lambda own: own.election("run").run, lambda lease: None)
+
+    def consume(partition):
+        partition.check()
+        partition.commit(1)
+        partition.report_load(1)
+        partition.fence()
+
+    client.assignment("run").create("r")
+    run_until_called(lambda own: own.assignment("run").member("a").run, consume)
+
+    group = client.assignment("planned")
+    group.create("r", strategy="external")
+    with group.member("a"):
+        run_until_called(lambda own: own.assignment("planned").plan_with, lambda problem: {("r", 0): ["a"]})
+
+
+def namespaces(admin):
+    admin.create_namespace("n")
+    assert admin.namespaces() == ["n"]
+    admin.remove_namespace("n")
 
 
 def components(admin):
@@ -284,10 +337,11 @@ def test_every_method_works_with_only_its_required_arguments(monkeypatch):
     with Server() as server:
         monkeypatch.setenv("QUORATE_ENDPOINTS", server.endpoints)
         with sync.connect() as client:
-            for use in (znodes, session, flags, locks, elections, barriers, queues, values, partitions):
+            for use in (znodes, session, flags, locks, elections, barriers, queues, values, partitions, loops):
                 use(client)
 
         admin = sync.admin()
+        namespaces(admin)
         components(admin)
         cluster(admin)
         access(admin)

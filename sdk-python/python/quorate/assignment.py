@@ -65,7 +65,7 @@ class PartitionMembership(Lease):
         """Reports that orders were carried out. Returns False if one doesn't hold any more; then another one follows.
 
         The next owner waits for the confirmation of ``release``, and a follower counts only after that of ``acquire``.
-        Confirming others does nothing.
+        Confirm the others too: a member that doesn't counts as hanging, and is expelled after the group's ``confirm``.
         """
         return bool(await self._ask("assignment.confirm", orders=[order.to_json() for order in orders]))
 
@@ -82,6 +82,21 @@ class PartitionMembership(Lease):
         place = {"resource": owned.resource, "partition": owned.partition, "epoch": owned.epoch}
         fence = await self._ask("assignment.fence", **place)
         return Fence(fence["path"], int(fence["token"]))
+
+    async def report_load(self, resource: str, loads: Mapping[int, int], *, dimension: str = "load") -> None:
+        """Reports the loads of its partitions, by partition. ``weighted`` balances them, and planners see them.
+
+        Partitions that it doesn't own are ignored. So is a report in which no load has changed by more than a tenth.
+        """
+        await self._ask("assignment.report_load", resource=resource, loads=list(loads.items()), dimension=dimension)
+
+    async def drain(self) -> bool:
+        """Gives its partitions to others before it stops. Another task must confirm the orders meanwhile.
+
+        Returns True when it has none, and False if no member can take the rest. The next process with this id gets
+        partitions again.
+        """
+        return bool(await self._ask("assignment.drain_own"))
 
 
 class ActivePartition:
@@ -250,17 +265,21 @@ class Assignment(Recipe):
         apart: Iterable[str] | None = None,
         states: Mapping[str, int] | None = None,
         config: Any = None,
+        together: str | None = None,
+        exist_ok: bool = False,
     ) -> None:
         """Creates a resource, and the group if it is the first. Raises ConflictError if there is one already.
 
+        - ``exist_ok``: a resource with this name is no error, and keeps its settings.
         - ``partitions``: how many it has; 1 by default. ``configure`` can add more.
         - ``replicas``: how many members have each partition. The first is its owner.
-        - ``strategy``: ``sticky``, ``range``, ``round-robin`` or ``weighted``.
+        - ``strategy``: ``sticky``, ``range``, ``round-robin``, ``weighted``, or ``external`` for ``plan_with``.
         - ``spread``: the replicas of a partition are in different zones: ``region``, ``zone``, ``rack`` or ``none``.
           With ``spread_soft`` they share a zone if there is no other.
         - ``tags``: members must have them. ``near``: owners have them, if possible.
         - ``member_max``: the most replicas of one member. ``tolerance``: how uneven it may stay, in percent.
         - ``apart``: resources that no member has together with this one.
+        - ``together``: a resource whose partitions have the same members as those of this one; empty for none.
         - ``states``: the names of the replicas' states with their counts, such as ``{"leader": 1, "follower": 2}``.
         - ``config``: any JSON for the application.
         """
@@ -278,7 +297,7 @@ class Assignment(Recipe):
             states,
             config,
         )
-        await self._request("create", resource=resource, **settings)
+        await self._request("create", resource=resource, together=together, if_absent=exist_ok, **settings)
 
     async def configure(
         self,
@@ -296,6 +315,7 @@ class Assignment(Recipe):
         apart: Iterable[str] | None = None,
         states: Mapping[str, int] | None = None,
         config: Any = None,
+        together: str | None = None,
     ) -> None:
         """Changes settings of a resource. None leaves them as they are. Partitions can only become more."""
         settings = _settings(
@@ -312,17 +332,28 @@ class Assignment(Recipe):
             states,
             config,
         )
-        await self._request("configure", resource=resource, **settings)
+        await self._request("configure", resource=resource, together=together, **settings)
 
     async def configure_group(
-        self, *, handover: Seconds | None = None, moves_max: int | None = None, lost_max: int | None = None
+        self,
+        *,
+        handover: Seconds | None = None,
+        moves_max: int | None = None,
+        lost_max: int | None = None,
+        step_in: Seconds | None = None,
+        confirm: Seconds | None = None,
     ) -> None:
         """Changes settings of the group. None leaves them as they are.
 
         ``handover``: how long an owner may take to release a partition. ``moves_max``: how many replicas may move at
         once. ``lost_max``: how many members may be lost before maintenance begins. 0 means that there is no limit.
+
+        ``step_in``: how long partitions without an owner wait for an external planner; 10 s by default. ``confirm``:
+        how long a member may leave an order unconfirmed before it is expelled; at least 1 s, or 0 for no limit.
         """
         settings = {"moves_max": moves_max, "lost_max": lost_max}
+        settings["step_in_ms"] = milliseconds("step_in", step_in)
+        settings["confirm_ms"] = milliseconds("confirm", confirm)
         await self._request("configure_group", handover_ms=milliseconds("handover", handover), **settings)
 
     async def weigh(self, resource: str, weights: Iterable[int], *, dimension: str = "load") -> None:
@@ -359,7 +390,7 @@ class Assignment(Recipe):
           has room for, by dimension.
         - ``meta``: any JSON that others see, such as its address.
         - ``grace``: a member that returns within this time keeps its partitions. ``takeover``: replaces a member with
-          this id.
+          this id; ``grace`` implies it.
         """
         place = {"region": region, "zone": zone, "rack": rack, "capacity": capacity, "max": max}
         sizes = {"limits": None if limits is None else dict(limits), "tags": None if tags is None else list(tags)}
@@ -403,12 +434,22 @@ class Assignment(Recipe):
         await self._request("commit", resource=resource, offsets=list(offsets))
 
     async def rewind(self, resource: str, offsets: Iterable[tuple[int, int, int]]) -> None:
-        """As ``commit``, and offsets may be lower."""
+        """As ``commit``, and offsets may be lower. If this client isn't the owner, the partitions get new epochs."""
         await self._request("commit", resource=resource, offsets=list(offsets), rewind=True)
 
-    async def ends(self, resource: str, ends: Mapping[int, int]) -> None:
-        """Stores where partitions end. The lag is counted from there."""
-        await self._request("ends", resource=resource, ends=list(ends.items()))
+    async def set_offsets(self, resource: str, offsets: Mapping[int, int] | int) -> None:
+        """Sets offsets to any value: by partition, or one for all partitions.
+
+        An owner gets a new epoch, so it can't commit what it has processed meanwhile, and begins at the new offset.
+        """
+        if isinstance(offsets, Mapping):
+            await self._request("set_offsets", resource=resource, offsets=list(offsets.items()))
+        else:
+            await self._request("set_offsets", resource=resource, all=offsets)
+
+    async def ends(self, resource: str, ends: Mapping[int, int], *, reset: bool = False) -> None:
+        """Stores where partitions end. The lag is counted from there. Ends go back only with ``reset``."""
+        await self._request("ends", resource=resource, ends=list(ends.items()), reset=reset)
 
     async def offsets(self, resource: str) -> list[Offset]:
         """How far each partition is processed."""
@@ -434,7 +475,7 @@ class Assignment(Recipe):
     async def propose(
         self, changes: Iterable[Proposed], *, inputs: int = 0, cause: str = "", last: bool = True
     ) -> dict[str, Any]:
-        """Proposes other members for partitions, 1,000 at most. Changes that break a rule are refused one by one.
+        """Proposes other members for partitions, 150 at most. Changes that break a rule are refused one by one.
 
         ``inputs``: from the :class:`Problem`. If they are still the same after the ``last`` piece of a plan, the
         cluster makes no plan of its own. Returns how many changes were ``applied`` and ``outdated``, and ``refused`` by

@@ -32,6 +32,8 @@ class PartitionMember:
     """What the member said about itself, such as its address."""
     grace: float | None
     """How many seconds others wait for its return."""
+    unconfirmed: int = 0
+    """Orders that it has left unconfirmed for some seconds. Always 0 in a routing table."""
 
     @classmethod
     def read(cls, value: Any) -> Self:
@@ -39,7 +41,8 @@ class PartitionMember:
         sizes = value.get("capacity", 1), value.get("max"), value.get("limits", {})
         about = value.get("tags", []), value.get("meta")
         grace = value["grace_ms"] / 1000 if "grace_ms" in value else None
-        return cls(value["id"], value["number"], value["present"], value["drained"], *zones, *sizes, *about, grace)
+        state = value["id"], value["number"], value["present"], value["drained"]
+        return cls(*state, *zones, *sizes, *about, grace, value.get("unconfirmed", 0))
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,13 +187,39 @@ class GroupInfo:
     """Why a plan is due."""
     plans: list[Plan]
     """The latest plans, the newest first."""
+    step_in: float = 10.0
+    """How many seconds partitions without an owner wait for an external planner."""
+    confirm: float = 0.0
+    """How many seconds a member may leave an order unconfirmed; 0: no limit."""
+    planner: str | None = None
+    """The name of the elected external planner."""
+    planner_due: str | None = None
+    """Why a plan of the external planner is due."""
+    planner_due_for: float | None = None
+    """For how many seconds it has been due."""
+    planner_failure: str | None = None
+    """Why the last plan of the external planner has failed."""
+    overdue_releases: int = 0
+    """How many releases were ever not confirmed within ``handover``."""
 
     @classmethod
     def read(cls, value: Any) -> Self:
         settings = value["handover_ms"] / 1000, value.get("moves_max", 0), value.get("lost_max", 0)
         plans = [Plan.read(plan) for plan in value.get("plans", [])]
         state = value.get("maintenance"), value["frozen"], value.get("planning")
-        return cls(value.get("resources", []), *settings, *state, plans)
+        return cls(
+            value.get("resources", []),
+            *settings,
+            *state,
+            plans,
+            step_in=value.get("step_in_ms", 10_000) / 1000,
+            confirm=value.get("confirm_ms", 0) / 1000,
+            planner=value.get("planner"),
+            planner_due=value.get("planner_due"),
+            planner_due_for=value["planner_due_ms"] / 1000 if "planner_due_ms" in value else None,
+            planner_failure=value.get("planner_failure"),
+            overdue_releases=value.get("overdue_releases", 0),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +241,7 @@ class ResourceInfo:
     """The leaders that were set with ``pin``, by partition."""
     states: Mapping[str, int]
     config: Any
+    together: str | None = None
 
     @classmethod
     def read(cls, value: Any) -> Self:
@@ -230,6 +260,7 @@ class ResourceInfo:
             pins={int(partition): id for partition, id in value.get("pins", {}).items()},
             states=dict(value["states"]),
             config=value.get("config"),
+            together=value.get("together"),
         )
 
 

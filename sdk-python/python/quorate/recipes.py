@@ -16,7 +16,18 @@ from ._service import Function, serve
 from ._tasks import Loop
 from .errors import QuorateError
 from .leases import Member
-from .results import Admission, BarrierState, DeadLetter, GroupChange, Put, QueueSettings, QueueStats, Swap, Versioned
+from .results import (
+    Admission,
+    BarrierState,
+    DeadLetter,
+    GroupChange,
+    Put,
+    QueueSettings,
+    QueueStats,
+    ReadyItem,
+    Swap,
+    Versioned,
+)
 from .streams import Observation
 
 if TYPE_CHECKING:
@@ -271,12 +282,24 @@ class Queue(Recipe):
         settings["retry_delay_max_ms"] = milliseconds("retry_delay_max", retry_delay_max)
         return QueueSettings.read(await self._request("configure", attempts=attempts, **settings))
 
+    async def peek(self, max: int = 10) -> list[ReadyItem]:
+        """Up to ``max`` ready items (10,000 at most), in the order in which they would be taken. None is taken."""
+        return [ReadyItem.read(item) for item in await self._request("peek", max=max)]
+
+    async def purge(self) -> int:
+        """Removes the ready and the delayed items, and returns their number. Items in flight and dead letters stay."""
+        return int(await self._request("purge"))
+
     async def dead_letters(self) -> list[DeadLetter]:
         return [DeadLetter.read(letter) for letter in await self._request("dead_letters")]
 
     async def revive(self, id: str) -> None:
         """Puts a dead letter into the queue again."""
         await self._request("revive", id=id)
+
+    async def revive_all(self) -> int:
+        """Puts all dead letters into the queue again, and returns their number."""
+        return int(await self._request("revive_all"))
 
     async def discard(self, id: str) -> None:
         """Removes a dead letter."""

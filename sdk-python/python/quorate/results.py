@@ -202,6 +202,21 @@ class QueueStats:
 
 
 @dataclass(frozen=True, slots=True)
+class ReadyItem:
+    """An item that can be taken now."""
+
+    id: str
+    data: Any
+    priority: int
+    attempts: int
+    """How often it was tried."""
+
+    @classmethod
+    def read(cls, value: Any) -> Self:
+        return cls(value["id"], value["data"], value["priority"], value["attempts"])
+
+
+@dataclass(frozen=True, slots=True)
 class DeadLetter:
     """An item that failed too often."""
 

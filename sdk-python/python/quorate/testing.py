@@ -2,30 +2,39 @@
 
 ``def test(quorate_target): ...`` gets the connection string of an empty namespace on a server that all tests of a run
 share. ``quorate_server`` is that :class:`Server`, and ``with Server() as server:`` starts one of your own.
+:func:`simulate` tries a planner without a server.
 
 The binary is ``QUORATE_BIN``, or ``quorate`` in ``PATH``, or that in a checkout's ``target``.
 """
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import json
 import os
 import selectors
 import shutil
 import subprocess
+import tempfile
 import time
 import uuid
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import IO, Any, Self
 
 import pytest
 
 from . import sync
+from ._convert import from_json
+from ._service import Planner
+from ._tasks import Plan, plan_json
+from .partitions import Problem
 
-__all__ = ["Server", "quorate_server", "quorate_target"]
+__all__ = ["Server", "quorate_server", "quorate_target", "simulate"]
 
 # The first start on a machine compiles the recipes, which takes an unoptimised server on a busy machine a minute.
 START_TIMEOUT = 180.0
@@ -142,6 +151,66 @@ class Server:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.stop()
+
+
+def _plan(planner: Planner, problem: Problem) -> Plan:
+    plan = planner(problem)
+    if not inspect.isawaitable(plan):
+        return plan
+
+    async def wait(pending: Awaitable[Plan]) -> Plan:
+        return await pending
+
+    # The test's own thread may already run an event loop.
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(asyncio.run, wait(plan)).result()
+
+
+def _answer(planner: Planner, problems: IO[bytes], plans: IO[bytes]) -> None:
+    """Answers each problem with a line. If the planner raises, the line is empty, which ends the simulation."""
+    for line in problems:
+        answer = ""
+        try:
+            answer = plan_json(_plan(planner, Problem.read(from_json(line.decode()))))
+        finally:
+            with suppress(BrokenPipeError):
+                plans.write(f"{answer}\n".encode())
+
+
+def simulate(scenario_file: str | os.PathLike[str], planner: Planner) -> list[dict[str, Any]]:
+    """Runs ``quorate part simulate`` with a function for ``plan_with``, which is called in this process.
+
+    Returns the report: a row for the start and one for each event. Raises what the planner raises, and RuntimeError if
+    the scenario or a plan is invalid.
+    """
+    their_input, our_output = os.pipe()
+    our_input, their_output = os.pipe()
+    relay = (
+        'while problem=$(head -n 1) && [ -n "$problem" ]; do '
+        f'printf "%s\\n" "$problem" >/dev/fd/{their_output} && head -n 1 </dev/fd/{their_input} || exit; done'
+    )
+
+    with (
+        open(our_input, "rb") as problems,
+        open(our_output, "wb", buffering=0) as plans,
+        tempfile.TemporaryFile() as report,
+        tempfile.TemporaryFile() as errors,
+    ):
+        try:
+            command = [binary(), "part", "simulate", "--output", "json", "--planner", relay, "--", scenario_file]
+            process = subprocess.Popen(command, stdout=report, stderr=errors, pass_fds=(their_input, their_output))
+        finally:
+            os.close(their_input)
+            os.close(their_output)
+
+        with process, plans, problems:
+            _answer(planner, problems, plans)
+
+        report.seek(0)
+        errors.seek(0)
+        if process.returncode != 0:
+            raise RuntimeError(f"the simulation has failed: {errors.read().decode(errors='replace').strip()}")
+        return list(json.load(report))
 
 
 @pytest.fixture(scope="session")

@@ -22,8 +22,13 @@ public struct Assignment: Sendable {
     }
 
     /// Creates a resource, and the group if it is the first. Throws `conflict` if there is one already.
-    public func create(_ resource: String, _ settings: ResourceSettings = ResourceSettings()) async throws {
-        try await client.perform("assignment.create", try settings.added(to: of(resource)))
+    ///
+    /// - Parameter ifAbsent: A resource with this name is no error, and keeps its settings.
+    public func create(
+        _ resource: String, _ settings: ResourceSettings = ResourceSettings(), ifAbsent: Bool = false
+    ) async throws {
+        let arguments = try settings.added(to: of(resource))
+        try await client.perform("assignment.create", arguments.with("if_absent", ifAbsent))
     }
 
     /// Changes settings of a resource. Those that are `nil` stay. Partitions can only become more.
@@ -37,9 +42,15 @@ public struct Assignment: Sendable {
     ///   - handover: How long an owner may take to release a partition.
     ///   - maxMoves: How many replicas may move at once. 0: no limit.
     ///   - maxLost: How many members may be lost before maintenance begins. 0: it never does.
-    public func configureGroup(handover: Duration? = nil, maxMoves: Int? = nil, maxLost: Int? = nil) async throws {
+    ///   - stepIn: How long partitions without an owner wait for an external planner. 10 s by default.
+    ///   - confirm: How long a member may leave an order unconfirmed before it is expelled. At least 1 s; 0: no limit.
+    public func configureGroup(
+        handover: Duration? = nil, maxMoves: Int? = nil, maxLost: Int? = nil, stepIn: Duration? = nil,
+        confirm: Duration? = nil
+    ) async throws {
         let settings = arguments.with("handover_ms", handover).with("moves_max", maxMoves).with("lost_max", maxLost)
-        try await client.perform("assignment.configure_group", settings)
+        let timed = settings.with("step_in_ms", stepIn).with("confirm_ms", confirm)
+        try await client.perform("assignment.configure_group", timed)
     }
 
     /// Sets what the partitions need of a dimension, from the first on. The strategy `weighted` balances `load`.
@@ -118,10 +129,22 @@ public struct Assignment: Sendable {
         try await client.perform("assignment.commit", arguments.with("rewind", rewind))
     }
 
-    /// Stores where partitions end, by partition. The lag is counted from there.
-    public func ends(_ resource: String, _ ends: [Int: UInt64]) async throws {
+    /// Sets offsets to any value, by partition. An owner gets a new epoch, so it can't commit what it has processed
+    /// meanwhile, and begins at the new offset.
+    public func setOffsets(_ resource: String, _ offsets: [Int: UInt64]) async throws {
+        let pairs = offsets.map { [UInt64($0.key), $0.value] }
+        try await client.perform("assignment.set_offsets", try of(resource).with("offsets", data: pairs))
+    }
+
+    /// The same with one offset for all partitions.
+    public func setOffsets(_ resource: String, all offset: UInt64) async throws {
+        try await client.perform("assignment.set_offsets", of(resource).with("all", offset))
+    }
+
+    /// Stores where partitions end, by partition. The lag is counted from there. Ends go back only with `reset`.
+    public func ends(_ resource: String, _ ends: [Int: UInt64], reset: Bool = false) async throws {
         let pairs = ends.map { [UInt64($0.key), $0.value] }
-        try await client.perform("assignment.ends", try of(resource).with("ends", data: pairs))
+        try await client.perform("assignment.ends", try of(resource).with("ends", data: pairs).with("reset", reset))
     }
 
     /// Returns how far each partition is processed.
@@ -132,7 +155,7 @@ public struct Assignment: Sendable {
     /// Returns what a planner of your own needs to know.
     public func problem() async throws -> PlanningProblem { try await client.request("assignment.problem", arguments) }
 
-    /// Proposes other members for partitions, 1,000 at most. Changes that break a rule are refused one by one.
+    /// Proposes other members for partitions, 150 at most. Changes that break a rule are refused one by one.
     ///
     /// - Parameters:
     ///   - inputs: Those of the ``PlanningProblem``. If they are still the same after the last piece of a plan, the

@@ -23,7 +23,7 @@ public struct JoiningMember: Sendable {
     public var metadata: (any Encodable & Sendable)?
     /// A member that returns within this time keeps its partitions.
     public var gracePeriod: Duration?
-    /// Replaces a member of the same id that another session is.
+    /// Replaces a member of the same id that another session is. ``gracePeriod`` implies it.
     public var takeover: Bool
 
     public init(
@@ -131,7 +131,8 @@ public struct PartitionMembership: AsyncSequence, Sendable {
     /// Reports that an order was carried out. Returns `false` if it doesn't hold any more; then another one follows.
     ///
     /// The next owner waits for the confirmation of ``PartitionOrder/Kind/release``, and a follower counts only after that
-    /// of ``PartitionOrder/Kind/acquire``. Confirming others does nothing.
+    /// of ``PartitionOrder/Kind/acquire``. Confirm the others too: a member that doesn't counts as hanging, and is
+    /// expelled after ``AssignmentInfo/confirm``.
     @discardableResult
     public func confirm(_ order: PartitionOrder) async throws -> Bool { try await confirm([order]) }
 
@@ -168,6 +169,24 @@ public struct PartitionMembership: AsyncSequence, Sendable {
     /// The same for the partition of an order.
     public func fence(_ order: PartitionOrder) async throws -> PartitionFence {
         try await fence(order.resource, partition: order.partition, epoch: order.epoch)
+    }
+
+    /// Reports the loads of its partitions, by partition. The strategy `weighted` balances them, and planners see them.
+    ///
+    /// Partitions that it doesn't own are ignored. So is a report in which no load has changed by more than a tenth.
+    public func reportLoad(_ resource: String, _ loads: [Int: UInt32], dimension: String = "load") async throws {
+        let pairs = loads.map { [Int64($0.key), Int64($0.value)] }
+        let place = Arguments().with("resource", resource).with("dimension", dimension)
+        try await client.perform("assignment.report_load", with: lease, try place.with("loads", data: pairs))
+    }
+
+    /// Gives its partitions to others before it stops. Another task must confirm the orders meanwhile.
+    ///
+    /// Returns `true` when it has none, and `false` if no member can take the rest. The next process with this id gets
+    /// partitions again.
+    @discardableResult
+    public func drain() async throws -> Bool {
+        try await client.request("assignment.drain_own", with: lease, Arguments())
     }
 }
 

@@ -20,9 +20,11 @@ public struct PartitionMember: Hashable, Sendable, Decodable {
     public let tags: [String]?
     /// What it wants others to see, such as its address.
     public let metadata: JSONValue?
+    /// How many orders it has left unconfirmed for some seconds, if any. A routing table doesn't have it.
+    public let unconfirmed: Int?
 
     enum CodingKeys: String, CodingKey {
-        case id, present, drained, region, zone, rack, capacity, max, limits, tags
+        case id, present, drained, region, zone, rack, capacity, max, limits, tags, unconfirmed
         case metadata = "meta"
     }
 }
@@ -98,6 +100,8 @@ public struct ResourceSettings: Sendable {
     public enum Strategy: String, Sendable, Decodable {
         case range, sticky, weighted
         case roundRobin = "round-robin"
+        /// A planner of your own chooses.
+        case external
     }
 
     /// Zones over which the replicas of a partition are spread.
@@ -127,23 +131,26 @@ public struct ResourceSettings: Sendable {
     public var states: [ReplicaState]?
     /// Any data for the application.
     public var config: (any Encodable & Sendable)?
+    /// A resource whose partitions have the same members as those of this one. Empty: none.
+    public var together: String?
 
     public init(
         partitions: Int? = nil, replicas: Int? = nil, strategy: Strategy? = nil, spread: Spread? = nil,
         sharesZones: Bool? = nil, tags: [String]? = nil, near: [String]? = nil, maxPerMember: Int? = nil,
         tolerance: Int? = nil, apart: [String]? = nil, states: [ReplicaState]? = nil,
-        config: (any Encodable & Sendable)? = nil
+        config: (any Encodable & Sendable)? = nil, together: String? = nil
     ) {
         (self.partitions, self.replicas, self.strategy, self.spread) = (partitions, replicas, strategy, spread)
         (self.sharesZones, self.tags, self.near, self.maxPerMember) = (sharesZones, tags, near, maxPerMember)
         (self.tolerance, self.apart, self.states, self.config) = (tolerance, apart, states, config)
+        self.together = together
     }
 
     func added(to arguments: Arguments) throws -> Arguments {
         let counts = arguments.with("partitions", partitions).with("replicas", replicas)
             .with("member_max", maxPerMember).with("tolerance", tolerance)
         let rules = counts.with("strategy", strategy?.rawValue).with("spread", spread?.rawValue).with("tags", tags)
-            .with("near", near).with("apart", apart)
+            .with("near", near).with("apart", apart).with("together", together)
         return try rules.with("spread_soft", data: sharesZones).with("states", data: states).with(
             "config", data: config)
     }
@@ -163,6 +170,7 @@ public struct ResourceInfo: Hashable, Sendable, Decodable {
     public let maxPerMember: Int
     public let tolerance: Int
     public let apart: [String]?
+    public let together: String?
     /// The owners that were set with `pin`, by partition.
     public let pins: [String: String]?
     public let states: [ReplicaState]
@@ -170,6 +178,7 @@ public struct ResourceInfo: Hashable, Sendable, Decodable {
 
     enum CodingKeys: String, CodingKey {
         case partitions, replicas, strategy, spread, frozen, tags, near, tolerance, apart, pins, states, config
+        case together
         case sharesZones = "spread_soft"
         case maxPerMember = "member_max"
     }
@@ -221,9 +230,24 @@ public struct AssignmentInfo: Hashable, Sendable, Decodable {
     public let planning: String?
     /// The latest plans, the newest first.
     public let plans: [AppliedPlan]
+    /// How long partitions without an owner wait for an external planner.
+    public let stepIn: Duration
+    /// How long a member may leave an order unconfirmed. 0: no limit.
+    public let confirm: Duration
+    /// The name of the elected external planner.
+    public let planner: String?
+    /// Why a plan of the external planner is due.
+    public let plannerDue: String?
+    /// For how long it has been due.
+    public let plannerDueFor: Duration?
+    /// Why the last plan of the external planner has failed.
+    public let plannerFailure: String?
+    /// How many releases were ever not confirmed within ``handover``.
+    public let overdueReleases: Int
 
     enum CodingKeys: String, CodingKey {
         case resources, handover_ms, moves_max, lost_max, maintenance, frozen, planning, plans
+        case step_in_ms, confirm_ms, planner, planner_due, planner_due_ms, planner_failure, overdue_releases
     }
 
     public init(from decoder: any Decoder) throws {
@@ -236,6 +260,14 @@ public struct AssignmentInfo: Hashable, Sendable, Decodable {
         frozen = try fields.decode(Bool.self, forKey: .frozen)
         planning = try fields.decodeIfPresent(String.self, forKey: .planning)
         plans = try fields.decodeIfPresent([AppliedPlan].self, forKey: .plans) ?? []
+
+        stepIn = Duration(ms: try fields.decodeIfPresent(UInt64.self, forKey: .step_in_ms) ?? 10_000)
+        confirm = Duration(ms: try fields.decodeIfPresent(UInt64.self, forKey: .confirm_ms) ?? 0)
+        planner = try fields.decodeIfPresent(String.self, forKey: .planner)
+        plannerDue = try fields.decodeIfPresent(String.self, forKey: .planner_due)
+        plannerDueFor = try fields.decodeIfPresent(UInt64.self, forKey: .planner_due_ms).map { Duration(ms: $0) }
+        plannerFailure = try fields.decodeIfPresent(String.self, forKey: .planner_failure)
+        overdueReleases = try fields.decodeIfPresent(Int.self, forKey: .overdue_releases) ?? 0
     }
 }
 

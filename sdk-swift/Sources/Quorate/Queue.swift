@@ -80,6 +80,15 @@ public struct Queue<Item: Codable & Sendable>: Sendable {
         try await client.perform("queue.configure", settings.with("attempts", attempts).with("dead_max", deadLetters))
     }
 
+    /// Returns up to `max` ready items (10,000 at most) in the order in which they would be taken. None is taken.
+    public func peek(max: Int = 10) async throws -> [ReadyItem<Item>] {
+        try await client.request("queue.peek", arguments.with("max", max))
+    }
+
+    /// Deletes the ready and the delayed items, and returns their number. Items in flight and dead letters stay.
+    @discardableResult
+    public func purge() async throws -> Int { try await client.request("queue.purge", arguments) }
+
     /// Returns the items that failed too often, oldest first.
     public func deadLetters() async throws -> [DeadLetter<Item>] {
         try await client.request("queue.dead_letters", arguments)
@@ -88,6 +97,10 @@ public struct Queue<Item: Codable & Sendable>: Sendable {
     /// Puts a dead letter back into the queue, with all its attempts before it.
     public func revive(_ id: String) async throws { try await client.perform("queue.revive", arguments.with("id", id)) }
 
+    /// Puts all dead letters back into the queue, and returns their number.
+    @discardableResult
+    public func reviveAll() async throws -> Int { try await client.request("queue.revive_all", arguments) }
+
     /// Deletes a dead letter.
     public func discard(_ id: String) async throws {
         try await client.perform("queue.discard", arguments.with("id", id))
@@ -95,6 +108,18 @@ public struct Queue<Item: Codable & Sendable>: Sendable {
 
     /// Deletes an empty queue.
     public func delete() async throws { try await client.perform("queue.delete", arguments) }
+}
+
+/// An item that can be taken now.
+public struct ReadyItem<Item: Codable & Sendable>: Decodable, Sendable {
+    /// Its id.
+    public let id: String
+    /// What was put.
+    public let data: Item
+    /// Its priority.
+    public let priority: UInt64
+    /// How often it was tried.
+    public let attempts: UInt64
 }
 
 /// An item that is put into a queue.

@@ -7,7 +7,9 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Self
 
-from .._convert import Seconds, from_json, milliseconds, to_json
+from .._convert import Seconds, from_json, milliseconds, optional_int, to_json
+from .._tasks import Loop
+from ..errors import LeaseLostError
 from ..partitions import (
     Fence,
     GroupInfo,
@@ -22,6 +24,7 @@ from ..partitions import (
     ResourceInfo,
 )
 from ._run import Reader, result
+from ._service import Function, Planner, serve
 from .leases import Acquirable, Lease
 from .recipes import Recipe
 from .streams import Observation
@@ -63,7 +66,7 @@ class PartitionMembership(Lease):
         """Reports that orders were carried out. Returns False if one doesn't hold any more; then another one follows.
 
         The next owner waits for the confirmation of ``release``, and a follower counts only after that of ``acquire``.
-        Confirming others does nothing.
+        Confirm the others too: a member that doesn't counts as hanging, and is expelled after the group's ``confirm``.
         """
         return bool(self._ask("assignment.confirm", orders=[order.to_json() for order in orders]))
 
@@ -81,12 +84,80 @@ class PartitionMembership(Lease):
         fence = self._ask("assignment.fence", **place)
         return Fence(fence["path"], int(fence["token"]))
 
+    def report_load(self, resource: str, loads: Mapping[int, int], *, dimension: str = "load") -> None:
+        """Reports the loads of its partitions, by partition. ``weighted`` balances them, and planners see them.
+
+        Partitions that it doesn't own are ignored. So is a report in which no load has changed by more than a tenth.
+        """
+        self._ask("assignment.report_load", resource=resource, loads=list(loads.items()), dimension=dimension)
+
+    def drain(self) -> bool:
+        """Gives its partitions to others before it stops. Another task must confirm the orders meanwhile.
+
+        Returns True when it has none, and False if no member can take the rest. The next process with this id gets
+        partitions again.
+        """
+        return bool(self._ask("assignment.drain_own"))
+
+
+class ActivePartition:
+    """A partition that a member owns, for as long as the function of ``run`` isn't cancelled."""
+
+    def __init__(self, service: _native.Service, task: int, place: dict[str, Any]) -> None:
+        self._service = service
+        self._task = task
+        self.resource: str = place["resource"]
+        self.partition: int = place["partition"]
+        self.epoch = int(place["epoch"])
+        """Send it with everything you write, so that the store can refuse the writes of an earlier owner."""
+        self.offset = optional_int(place["offset"])
+        """The offset that was committed when the function began; None if there was none."""
+
+    def __repr__(self) -> str:
+        return f"<ActivePartition {self.resource}/{self.partition} epoch={self.epoch} held={self.held}>"
+
+    @property
+    def held(self) -> bool:
+        """Whether the function may continue. This asks the clock, so it is right even without a connection."""
+        return self._service.owns(self._task)
+
+    def check(self) -> None:
+        """Raises :class:`LeaseLostError` if the function has to end."""
+        if not self.held:
+            raise LeaseLostError(f"partition {self.partition} of {self.resource} is released or lost")
+
+    def _ask(self, name: str, **args: Any) -> Any:
+        return from_json(result(self._service.request(self._task, name, to_json(args))))
+
+    def commit(self, offset: int) -> None:
+        """Stores how far it is processed. This is possible until the function ends, also after a release."""
+        self._ask("commit", offset=offset)
+
+    def report_load(self, load: int) -> None:
+        """Reports its load, which the strategy ``weighted`` balances and planners see."""
+        self._ask("report_load", load=load)
+
+    def fence(self) -> Fence:
+        """For ``txn(..., guard=fence)``: the transaction is applied only while this member owns the partition."""
+        fence = self._ask("fence")
+        return Fence(fence["path"], int(fence["token"]))
+
 
 class JoiningMember(Acquirable[PartitionMembership]):
     """A member of an assignment that hasn't joined yet. ``with`` joins and leaves."""
 
     _name = "assignment"
     _lease_type = PartitionMembership
+
+    def run(self, function: Function[ActivePartition]) -> None:
+        """Joins, and calls the function for each partition that this member owns, until SIGTERM or a cancellation.
+
+        A function is cancelled when its partition moves or is lost; the next owner waits for its end. After an
+        exception, which is logged, it is called again from the committed offset. The member joins again after an
+        outage, and waits while an earlier session still has its id.
+        """
+        loop = Loop(f"member {self._args['id']} of {self._args['group']}", function, ActivePartition)
+        serve(self._client.serve("assignment.run", to_json(self._args)), loop)
 
 
 @lru_cache(4096)
@@ -195,17 +266,21 @@ class Assignment(Recipe):
         apart: Iterable[str] | None = None,
         states: Mapping[str, int] | None = None,
         config: Any = None,
+        together: str | None = None,
+        exist_ok: bool = False,
     ) -> None:
         """Creates a resource, and the group if it is the first. Raises ConflictError if there is one already.
 
+        - ``exist_ok``: a resource with this name is no error, and keeps its settings.
         - ``partitions``: how many it has; 1 by default. ``configure`` can add more.
         - ``replicas``: how many members have each partition. The first is its owner.
-        - ``strategy``: ``sticky``, ``range``, ``round-robin`` or ``weighted``.
+        - ``strategy``: ``sticky``, ``range``, ``round-robin``, ``weighted``, or ``external`` for ``plan_with``.
         - ``spread``: the replicas of a partition are in different zones: ``region``, ``zone``, ``rack`` or ``none``.
           With ``spread_soft`` they share a zone if there is no other.
         - ``tags``: members must have them. ``near``: owners have them, if possible.
         - ``member_max``: the most replicas of one member. ``tolerance``: how uneven it may stay, in percent.
         - ``apart``: resources that no member has together with this one.
+        - ``together``: a resource whose partitions have the same members as those of this one; empty for none.
         - ``states``: the names of the replicas' states with their counts, such as ``{"leader": 1, "follower": 2}``.
         - ``config``: any JSON for the application.
         """
@@ -223,7 +298,7 @@ class Assignment(Recipe):
             states,
             config,
         )
-        self._request("create", resource=resource, **settings)
+        self._request("create", resource=resource, together=together, if_absent=exist_ok, **settings)
 
     def configure(
         self,
@@ -241,6 +316,7 @@ class Assignment(Recipe):
         apart: Iterable[str] | None = None,
         states: Mapping[str, int] | None = None,
         config: Any = None,
+        together: str | None = None,
     ) -> None:
         """Changes settings of a resource. None leaves them as they are. Partitions can only become more."""
         settings = _settings(
@@ -257,17 +333,28 @@ class Assignment(Recipe):
             states,
             config,
         )
-        self._request("configure", resource=resource, **settings)
+        self._request("configure", resource=resource, together=together, **settings)
 
     def configure_group(
-        self, *, handover: Seconds | None = None, moves_max: int | None = None, lost_max: int | None = None
+        self,
+        *,
+        handover: Seconds | None = None,
+        moves_max: int | None = None,
+        lost_max: int | None = None,
+        step_in: Seconds | None = None,
+        confirm: Seconds | None = None,
     ) -> None:
         """Changes settings of the group. None leaves them as they are.
 
         ``handover``: how long an owner may take to release a partition. ``moves_max``: how many replicas may move at
         once. ``lost_max``: how many members may be lost before maintenance begins. 0 means that there is no limit.
+
+        ``step_in``: how long partitions without an owner wait for an external planner; 10 s by default. ``confirm``:
+        how long a member may leave an order unconfirmed before it is expelled; at least 1 s, or 0 for no limit.
         """
         settings = {"moves_max": moves_max, "lost_max": lost_max}
+        settings["step_in_ms"] = milliseconds("step_in", step_in)
+        settings["confirm_ms"] = milliseconds("confirm", confirm)
         self._request("configure_group", handover_ms=milliseconds("handover", handover), **settings)
 
     def weigh(self, resource: str, weights: Iterable[int], *, dimension: str = "load") -> None:
@@ -304,7 +391,7 @@ class Assignment(Recipe):
           has room for, by dimension.
         - ``meta``: any JSON that others see, such as its address.
         - ``grace``: a member that returns within this time keeps its partitions. ``takeover``: replaces a member with
-          this id.
+          this id; ``grace`` implies it.
         """
         place = {"region": region, "zone": zone, "rack": rack, "capacity": capacity, "max": max}
         sizes = {"limits": None if limits is None else dict(limits), "tags": None if tags is None else list(tags)}
@@ -348,16 +435,39 @@ class Assignment(Recipe):
         self._request("commit", resource=resource, offsets=list(offsets))
 
     def rewind(self, resource: str, offsets: Iterable[tuple[int, int, int]]) -> None:
-        """As ``commit``, and offsets may be lower."""
+        """As ``commit``, and offsets may be lower. If this client isn't the owner, the partitions get new epochs."""
         self._request("commit", resource=resource, offsets=list(offsets), rewind=True)
 
-    def ends(self, resource: str, ends: Mapping[int, int]) -> None:
-        """Stores where partitions end. The lag is counted from there."""
-        self._request("ends", resource=resource, ends=list(ends.items()))
+    def set_offsets(self, resource: str, offsets: Mapping[int, int] | int) -> None:
+        """Sets offsets to any value: by partition, or one for all partitions.
+
+        An owner gets a new epoch, so it can't commit what it has processed meanwhile, and begins at the new offset.
+        """
+        if isinstance(offsets, Mapping):
+            self._request("set_offsets", resource=resource, offsets=list(offsets.items()))
+        else:
+            self._request("set_offsets", resource=resource, all=offsets)
+
+    def ends(self, resource: str, ends: Mapping[int, int], *, reset: bool = False) -> None:
+        """Stores where partitions end. The lag is counted from there. Ends go back only with ``reset``."""
+        self._request("ends", resource=resource, ends=list(ends.items()), reset=reset)
 
     def offsets(self, resource: str) -> list[Offset]:
         """How far each partition is processed."""
         return [Offset.read(offset) for offset in self._request("offsets", resource=resource)]
+
+    def plan_with(self, planner: Planner, *, name: str | None = None, time_limit: Seconds | None = None) -> None:
+        """Plans the resources with the strategy ``external`` by a function, until SIGTERM or a cancellation.
+
+        Any number of processes may call this; one is elected. The function gets a :class:`Problem` whenever a plan is
+        due, and returns ``{(resource, partition): [ids of members]}``. Partitions that it leaves out stay as they are.
+
+        ``name``: what ``quorate part why`` shows. ``time_limit``: how long one plan may take; 30 s by default.
+        """
+        about = f"planner of {self._args['group']}"
+        loop = Loop(about, planner, lambda service, task, problem: Problem.read(problem), plans=True)
+        options = {"name": name, "time_limit_ms": milliseconds("time_limit", time_limit)}
+        serve(self._client.serve("assignment.plan", to_json({**self._args, **options})), loop)
 
     def problem(self) -> Problem:
         """What a planner of your own needs to know."""
@@ -366,7 +476,7 @@ class Assignment(Recipe):
     def propose(
         self, changes: Iterable[Proposed], *, inputs: int = 0, cause: str = "", last: bool = True
     ) -> dict[str, Any]:
-        """Proposes other members for partitions, 1,000 at most. Changes that break a rule are refused one by one.
+        """Proposes other members for partitions, 150 at most. Changes that break a rule are refused one by one.
 
         ``inputs``: from the :class:`Problem`. If they are still the same after the ``last`` piece of a plan, the
         cluster makes no plan of its own. Returns how many changes were ``applied`` and ``outdated``, and ``refused`` by

@@ -12,9 +12,22 @@ from .. import results
 from .._convert import Seconds, from_json, milliseconds, to_json
 from .._job_errors import job_lost
 from .._load import native
+from .._tasks import Loop
 from ..errors import QuorateError
-from ..results import Admission, BarrierState, DeadLetter, GroupChange, Put, QueueSettings, QueueStats, Swap, Versioned
+from ..results import (
+    Admission,
+    BarrierState,
+    DeadLetter,
+    GroupChange,
+    Put,
+    QueueSettings,
+    QueueStats,
+    ReadyItem,
+    Swap,
+    Versioned,
+)
 from ._run import LossMonitor, is_cancellation, result
+from ._service import Function, serve
 from .leases import Member
 from .streams import Observation
 
@@ -230,6 +243,19 @@ class Queue(Recipe):
     def __next__(self) -> Job:
         return (self._take(across_sessions=True))[0]
 
+    def work(self, function: Function[Job], *, concurrency: int = 1, grace: Seconds | None = None) -> None:
+        """Calls the function for each item, for ``concurrency`` items at a time, until SIGTERM or a cancellation.
+
+        An item is extended while its function runs, and removed when it returns. After an exception, which is logged,
+        the item is tried again with a growing delay. The loop continues after an outage.
+
+        ``grace``: how long running jobs may continue at the end; 20 s by default. Then they are cancelled and given
+        back, without counting the attempt.
+        """
+        loop = Loop(f"queue {self._args['key']}", function, lambda service, task, _: Job(service.job(task)))
+        options = {"concurrency": concurrency, "stop_grace_ms": milliseconds("grace", grace)}
+        serve(self._client.serve("queue.work", to_json({**self._args, **options})), loop)
+
     def ack(self, *jobs: Job) -> list[str]:
         """Acknowledges any number of jobs in a few calls, not atomically. Returns the ids of those that were lost."""
         return result(native.Job.ack_all([job._job for job in jobs]))
@@ -257,12 +283,24 @@ class Queue(Recipe):
         settings["retry_delay_max_ms"] = milliseconds("retry_delay_max", retry_delay_max)
         return QueueSettings.read(self._request("configure", attempts=attempts, **settings))
 
+    def peek(self, max: int = 10) -> list[ReadyItem]:
+        """Up to ``max`` ready items (10,000 at most), in the order in which they would be taken. None is taken."""
+        return [ReadyItem.read(item) for item in self._request("peek", max=max)]
+
+    def purge(self) -> int:
+        """Removes the ready and the delayed items, and returns their number. Items in flight and dead letters stay."""
+        return int(self._request("purge"))
+
     def dead_letters(self) -> list[DeadLetter]:
         return [DeadLetter.read(letter) for letter in self._request("dead_letters")]
 
     def revive(self, id: str) -> None:
         """Puts a dead letter into the queue again."""
         self._request("revive", id=id)
+
+    def revive_all(self) -> int:
+        """Puts all dead letters into the queue again, and returns their number."""
+        return int(self._request("revive_all"))
 
     def discard(self, id: str) -> None:
         """Removes a dead letter."""
