@@ -2,6 +2,7 @@
 
 mod access;
 mod assignment;
+mod backlog_metrics;
 mod bad_input;
 mod client;
 mod console;
@@ -14,6 +15,7 @@ mod node;
 mod out_of_service;
 mod reads;
 mod recipes;
+mod services;
 #[path = "../support/mod.rs"]
 mod support;
 mod tls;

@@ -75,7 +75,11 @@ const MODULES: &[Module] = &[
         may: &["protocol::zookeeper::words", "recipes::signature"],
         never: NO_STATE,
     },
-    Module { place: "metrics", may: &["recipes::partitions::GroupCount"], never: NO_STATE },
+    Module {
+        place: "metrics",
+        may: &["recipes::partitions::GroupCount", "recipes::backlogs"],
+        never: NO_STATE,
+    },
     Module { place: "recent_log", may: &[], never: NO_STATE },
     Module {
         place: "http/",

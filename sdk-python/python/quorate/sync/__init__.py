@@ -15,7 +15,7 @@ from ..partitions import Order, Proposed
 from ..transactions import Compare, Step, compare, step
 from ..values import Change, Node, Quota, QuotaLimits, Reply, Stat, StepResult, TxnResult
 from .admin import Admin
-from .assignment import Assignment, PartitionMembership, RoutingTable
+from .assignment import ActivePartition, Assignment, PartitionMembership, RoutingTable
 from .client import Client, admin, connect
 from .flags import Evaluation, Flags, FlagSnapshot, FlagStatus
 from .leases import (
@@ -38,6 +38,7 @@ __version__ = VERSION
 
 __all__ = [
     "Acquirable",
+    "ActivePartition",
     "Admin",
     "Assignment",
     "Barrier",

@@ -176,3 +176,15 @@ class Admin:
     def remove_instance(self, instance: str) -> Instance:
         """Removes an instance with its state."""
         return Instance.read(self._request("remove_instance", instance=instance))
+
+    def namespaces(self) -> list[str]:
+        """The names of the isolated namespaces."""
+        return list(self._request("namespaces"))
+
+    def create_namespace(self, name: str) -> None:
+        """Creates a namespace with its own znodes, locks and queues. Clients use it with ``?namespace=NAME``."""
+        self._request("create_namespace", name=name)
+
+    def remove_namespace(self, name: str) -> None:
+        """Removes an isolated namespace with everything in it."""
+        self._request("remove_namespace", name=name)

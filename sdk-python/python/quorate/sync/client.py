@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import os
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
 from types import TracebackType
@@ -307,7 +308,7 @@ class Client:
             raise TypeError("lock() needs one or more keys, each a str")
         key: dict[str, Any] = {"key": keys[0]} if len(keys) == 1 else {"keys": keys}
         args = {"shared": shared, "meta": holder_meta(meta), "instance": instance}
-        return Lock(self._native, {**key, **args, "timeout_ms": milliseconds("timeout", timeout)})
+        return Lock(self._for_recipe(), {**key, **args, "timeout_ms": milliseconds("timeout", timeout)})
 
     def semaphore(
         self,
@@ -321,7 +322,7 @@ class Client:
     ) -> Semaphore:
         """A semaphore. ``limit``: how many permits there are. ``permits``: how many this one acquires."""
         args = {"key": key, "limit": limit, "permits": permits, "meta": holder_meta(meta), "instance": instance}
-        return Semaphore(self._native, {**args, "timeout_ms": milliseconds("timeout", timeout)})
+        return Semaphore(self._for_recipe(), {**args, "timeout_ms": milliseconds("timeout", timeout)})
 
     def election(
         self,
@@ -335,28 +336,34 @@ class Client:
     ) -> Election:
         """An election. ``data``: any JSON that others see. The greatest ``priority`` leads next."""
         args = {"key": key, "id": id, "data": data, "priority": priority, "instance": instance}
-        return Election(self._native, {**args, "timeout_ms": milliseconds("timeout", timeout)})
+        return Election(self._for_recipe(), {**args, "timeout_ms": milliseconds("timeout", timeout)})
+
+    def _for_recipe(self) -> _native.Client:
+        """Returns the native client. The first time, this warns of a path that recipes ignore."""
+        if warning := self._native.take_namespace_warning():
+            warnings.warn(warning, stacklevel=3)
+        return self._native
 
     def _barrier(self, key: str, timeout: Seconds | None, instance: str | None, **args: Any) -> dict[str, Any]:
         return {"key": key, "timeout_ms": milliseconds("timeout", timeout), "instance": instance, **args}
 
     def barrier(self, key: str, *, timeout: Seconds | None = None, instance: str | None = None) -> recipes.Barrier:
         """Parties that wait for each other."""
-        return recipes.Barrier(self._native, self._barrier(key, timeout, instance))
+        return recipes.Barrier(self._for_recipe(), self._barrier(key, timeout, instance))
 
     def double_barrier(
         self, key: str, parties: int, *, timeout: Seconds | None = None, instance: str | None = None
     ) -> DoubleBarrier:
         """Parties that enter together and leave together."""
-        return DoubleBarrier(self._native, self._barrier(key, timeout, instance, parties=parties))
+        return DoubleBarrier(self._for_recipe(), self._barrier(key, timeout, instance, parties=parties))
 
     def gate(self, key: str, *, timeout: Seconds | None = None, instance: str | None = None) -> recipes.Gate:
         """A gate that is open until somebody closes it."""
-        return recipes.Gate(self._native, self._barrier(key, timeout, instance))
+        return recipes.Gate(self._for_recipe(), self._barrier(key, timeout, instance))
 
     def latch(self, key: str, *, timeout: Seconds | None = None, instance: str | None = None) -> recipes.Latch:
         """A number that counts down to 0."""
-        return recipes.Latch(self._native, self._barrier(key, timeout, instance))
+        return recipes.Latch(self._for_recipe(), self._barrier(key, timeout, instance))
 
     def queue(
         self,
@@ -377,38 +384,38 @@ class Client:
             "timeout_ms": milliseconds("timeout", timeout),
             "time_limit_ms": milliseconds("time_limit", time_limit),
         }
-        return recipes.Queue(self._native, {"key": key, "instance": instance, **times})
+        return recipes.Queue(self._for_recipe(), {"key": key, "instance": instance, **times})
 
     def counter(self, key: str, *, instance: str | None = None) -> recipes.Counter:
         """A whole number of 64 bits."""
-        return recipes.Counter(self._native, {"key": key, "instance": instance})
+        return recipes.Counter(self._for_recipe(), {"key": key, "instance": instance})
 
     def value(self, key: str, *, instance: str | None = None) -> recipes.SharedValue:
         """Any JSON value, with a version."""
-        return recipes.SharedValue(self._native, {"key": key, "instance": instance})
+        return recipes.SharedValue(self._for_recipe(), {"key": key, "instance": instance})
 
     def bucket(
         self, key: str, *, capacity: int, refill: int, period: Seconds = 1, instance: str | None = None
     ) -> recipes.TokenBucket:
         """A rate limit: ``refill`` tokens come in each ``period``, and ``capacity`` is the most that it holds."""
         args = {"key": key, "capacity": capacity, "refill": refill, "instance": instance}
-        return recipes.TokenBucket(self._native, {**args, "period_ms": milliseconds("period", period)})
+        return recipes.TokenBucket(self._for_recipe(), {**args, "period_ms": milliseconds("period", period)})
 
     def ids(self, key: str, *, instance: str | None = None) -> recipes.Ids:
         """Numbers that are given out once."""
-        return recipes.Ids(self._native, {"key": key, "instance": instance})
+        return recipes.Ids(self._for_recipe(), {"key": key, "instance": instance})
 
     def group(self, group: str, *, instance: str | None = None) -> recipes.Group:
         """The members of a group."""
-        return recipes.Group(self._native, {"group": group, "instance": instance})
+        return recipes.Group(self._for_recipe(), {"group": group, "instance": instance})
 
     def assignment(self, group: str, *, instance: str | None = None) -> Assignment:
         """A group whose members share the partitions of its resources."""
-        return Assignment(self._native, {"group": group, "instance": instance})
+        return Assignment(self._for_recipe(), {"group": group, "instance": instance})
 
     def call(self, instance: str, method: str, args: Any = b"", *, timeout: Seconds | None = None) -> Reply:
         """Calls a method of any recipe. Arguments that aren't bytes are sent as JSON."""
-        call = self._native.call(instance, method, _encoded(args), milliseconds("timeout", timeout))
+        call = self._for_recipe().call(instance, method, _encoded(args), milliseconds("timeout", timeout))
         return Reply(*result(call))
 
     def query(self, instance: str, method: str, args: Any = b"", *, local: bool = False) -> Reply:
@@ -447,7 +454,8 @@ def connect(
     ``endpoints``: a connection string such as ``quorate://db1,db2,db3/shop``, or a list of ``host:port``. Without it
     the environment variable ``QUORATE_ENDPOINTS`` names the cluster, or the command line's context.
 
-    - ``namespace``: the prefix of every path.
+    - ``namespace``: the prefix of every path of a znode. For separate locks and queues too, end the connection string
+      with ``?namespace=NAME``.
     - ``context``: a context of the command line, by name.
     - ``timeout``: how long the session lives without a connection. ``operation_timeout``: how long a call may take.
     - ``connect_timeout``: how long to try. Without it connecting fails as soon as no address could be reached.

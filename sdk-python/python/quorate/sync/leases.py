@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 from .. import results
 from .._convert import Seconds, from_json, milliseconds, to_json
+from .._tasks import Loop
 from ..errors import LeaseLostError, NotOwnerError, QuorateError
 from ..results import Candidate, Holder, Leader, SemaphoreState
 from ._run import LossMonitor, current, is_cancellation, result
+from ._service import Function, serve
 from .streams import Observation
 
 if TYPE_CHECKING:
@@ -262,6 +264,25 @@ class Election(Acquirable[LeaderLease]):
     def try_acquire(self) -> LeaderLease | None:
         """Returns None if another candidate leads."""
         return self._acquire(**{"try": True})
+
+    def run(
+        self, function: Function[LeaderLease], *, every: Seconds | None = None, grace: Seconds | None = None
+    ) -> None:
+        """Calls the function whenever this candidate is elected, until SIGTERM or a cancellation.
+
+        The function is cancelled when the leadership is lost, and the candidate campaigns again. If it returns, the
+        candidate stays the leader. After an exception, which is logged, it resigns and campaigns again a little later.
+
+        ``every``: calls the function once in each such period while it leads. Such a call may continue for ``grace``
+        at the end; 20 s by default.
+        """
+
+        def lease(service: _native.Service, task: int, _: Any) -> LeaderLease:
+            return LeaderLease(self._client, service.lease(task), self._args)
+
+        loop = Loop(f"election {self._args['key']}", function, lease)
+        options = {"every_ms": milliseconds("every", every), "stop_grace_ms": milliseconds("grace", grace)}
+        serve(self._client.serve("election.run", to_json({**self._args, **options})), loop)
 
     def leader(self) -> Leader | None:
         leader = self._request("leader")
