@@ -49,7 +49,9 @@ def example(parameter):
     kind = str(parameter.annotation).split("|")[0].strip().split("[")[0]
     order = quorate.Order("release", "a", 0, 1, "", None)
     by_name = {"int": 1, "Seconds": 1.0, "str": "a", "Any": 1, "bool": True, "QuotaLimits": quorate.QuotaLimits()}
-    return {**by_name, "Order": order, "Iterable": [], "Mapping": {}, "Function": print, "Planner": print}.get(kind, "a")
+    return {**by_name, "Order": order, "Iterable": [], "Mapping": {}, "Function": print, "Planner": print}.get(
+        kind, "a"
+    )
 
 
 def call_all(thing):

@@ -49,12 +49,24 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     client::Client,
-    recipes::queue::Outcome,
     types::{
         error::{Error, Result},
         hosts::Jitter,
     },
 };
+
+/// How the work on a job has ended, for [`Job::finish`](crate::recipes::queue::Job::finish).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It is done, and the item is deleted.
+    Done,
+    /// It has failed for this reason. The item is tried again after the queue's retry delay, or is
+    /// a dead letter.
+    Failed(String),
+    /// It was cancelled, as for a shutdown. The item can be taken again at once, and the attempt
+    /// doesn't count.
+    Cancelled,
+}
 
 /// How long jobs may continue after a stop by default. Kubernetes kills a pod after 30 s.
 pub const GRACE_DEFAULT: Duration = Duration::from_secs(20);

@@ -332,7 +332,10 @@ pub(super) struct Ban {
 /// lower ones.
 pub(super) const LAYERS: &[(&str, &[&str])] = &[
     ("core/tree/src/", &["types", "znodes", "recipes", "state"]),
-    ("core/client/src/", &["types", "session", "transport", "client", "recipes", "flags"]),
+    (
+        "core/client/src/",
+        &["types", "session", "transport", "client", "service", "recipes", "flags"],
+    ),
 ];
 
 /// Modules that also run in the simulation: everything between the listeners and the disk of a

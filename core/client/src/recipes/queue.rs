@@ -22,13 +22,16 @@ use super::{
     Args, FromPayload, Instance, Payload, Value, check_key, check_range, guard::obtain, millis,
     or_none, payload,
 };
+pub use crate::service::Outcome;
 use crate::{
     client::{Client, recipe::Called},
     types::error::{Error, Result},
 };
 pub use backlog::ReadyItem;
+pub use job::Job;
 use job::TakenItem;
-pub use job::{Job, Outcome};
+
+pub use crate::service::Outcome;
 pub use worker::CONCURRENCY_MAX;
 
 /// Greatest priority.

@@ -20,6 +20,7 @@ use super::{ITEM_MAX_BYTES, Queue, delay_ms, delivery::Delivery, split};
 use crate::{
     client::recipe::Notices,
     recipes::{Args, Loss, META_MAX_BYTES, Payload, Value},
+    service::Outcome,
     types::error::{Error, Result},
 };
 
@@ -36,19 +37,6 @@ pub(super) struct TakenItem {
     data: Payload,
     priority: u64,
     attempts: u64,
-}
-
-/// How the work on a job has ended, for [`Job::finish`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// It is done, and the item is deleted.
-    Done,
-    /// It has failed for this reason. The item is tried again after the queue's retry delay, or is
-    /// a dead letter.
-    Failed(String),
-    /// It was cancelled, as for a shutdown. The item can be taken again at once, and the attempt
-    /// doesn't count.
-    Cancelled,
 }
 
 /// What dropping a job does.
