@@ -87,7 +87,12 @@ pub fn simulate_with(
     simulation
 }
 
-fn apply_event(group: &mut Problem, event: &Event, planner: &mut dyn FnMut(&Problem) -> Plan, outcome: &mut Outcome) {
+fn apply_event(
+    group: &mut Problem,
+    event: &Event,
+    planner: &mut dyn FnMut(&Problem) -> Plan,
+    outcome: &mut Outcome,
+) {
     match event {
         Event::Restart(number) => {
             let Some(at) = find(group, *number) else { return };

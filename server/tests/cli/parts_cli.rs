@@ -4,6 +4,8 @@
 //! Every test starts its own cluster, and kills its own processes by their ids. Not here: all
 //! orders of events (plugins/recipes/assignment), the client (assignment.rs).
 
+mod operating;
+
 use std::{
     fs,
     os::unix::fs::PermissionsExt,

@@ -28,13 +28,13 @@ fn with_recipes(options: &mut NodeOptions) {
     options.standard_recipes = true;
 }
 
-async fn cluster(nodes: usize) -> LocalCluster {
+pub(crate) async fn cluster(nodes: usize) -> LocalCluster {
     let cluster = LocalCluster::start_with(nodes, with_recipes).await.expect("nodes");
     cluster.standard_recipes().await.expect("the assignment is one of them");
     cluster
 }
 
-async fn client(cluster: &LocalCluster) -> Client {
+pub(crate) async fn client(cluster: &LocalCluster) -> Client {
     let client = Client::builder().operation_timeout(TIMEOUT).timeout(Duration::from_secs(20));
     client.connect(&cluster.target()).await.expect("a session")
 }

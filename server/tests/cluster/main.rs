@@ -12,6 +12,7 @@ mod grants;
 mod namespaces;
 mod node;
 mod out_of_service;
+mod planners;
 mod reads;
 mod recipes;
 #[path = "../support/mod.rs"]

@@ -19,7 +19,8 @@ pub use encoded::{GroupRecord, Names, SettingsRecord};
 pub use handover::Presence;
 pub use keys::partition_of;
 pub use messages::{
-    DELTA_MARK, Delta, PLANNER_MARK, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel, delta_head,
+    DELTA_MARK, Delta, PLANNER_MARK, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel,
+    delta_head,
 };
 pub use operations::{OFFSET_BYTES, ORIGIN_OTHER, TimeLimits, lag, plan_names};
 pub use page::{Entry, PAGE_PARTITIONS, PLACES, REPLICAS_MAX, entry_bytes, next_with, resize_page};

@@ -90,7 +90,13 @@ impl Group {
         out.byte(VERSION);
         out.long(self.inputs);
         out.byte(self.maintenance as u8);
-        out.byte(bits([self.frozen, self.more, self.limited, self.has_external, self.has_together]));
+        out.byte(bits([
+            self.frozen,
+            self.more,
+            self.limited,
+            self.has_external,
+            self.has_together,
+        ]));
         out.long(self.handover_ms);
         for number in [self.moves_max, self.lost_max, self.lost] {
             out.word(number);

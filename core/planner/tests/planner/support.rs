@@ -131,6 +131,7 @@ pub(crate) fn random_group(random: &mut Random) -> Problem {
     let resources = resources.collect();
 
     Problem {
+        steps_in: false,
         members,
         resources,
         moves_max: if random.once_in(4) { random.below(6) as u32 } else { 0 },
@@ -218,6 +219,8 @@ pub(crate) fn nonsense(random: &mut Random) -> Problem {
     });
     let members = members.collect();
     let resources = (0..random.below(5)).map(|_| Resource {
+        external: false,
+        together: None,
         id: random.below(4) as u16,
         strategy: random.pick(&STRATEGIES),
         replicas: random.pick(&[0, 1, 2, 3, 9, 255]),
@@ -241,6 +244,7 @@ pub(crate) fn nonsense(random: &mut Random) -> Problem {
     let resources = resources.collect();
 
     Problem {
+        steps_in: false,
         members,
         resources,
         moves_max: random.pick(&[0, 0, 1, 5, u32::MAX]),

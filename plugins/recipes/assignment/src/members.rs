@@ -9,7 +9,8 @@ use quorate_guest::{Args, Failure, Json, Lifetime, SessionId, context, events, o
 use quorate_planner::{
     Standing,
     layout::{
-        DIMENSIONS_MAX, MEMBERS_MAX, Maintenance, Seat, backlog, free_number, retire, set_token, token,
+        DIMENSIONS_MAX, MEMBERS_MAX, Maintenance, Seat, backlog, free_number, retire, set_token,
+        token,
     },
 };
 

@@ -79,12 +79,12 @@ fn positions_of(
     }
     let known = store.record.positions(limits.list, names);
     let mut unused: Option<Vec<usize>> = None;
-    let mut added: Vec<(&str, usize)> = Vec::new();
+    let mut first_new = store.record.count(limits.list);
 
     let mut positions = Vec::with_capacity(names.len());
     for (name, position) in names.iter().zip(&known) {
         // A new name can be given twice.
-        let earlier = || added.iter().find(|(new, _)| new == name).map(|(_, position)| *position);
+        let earlier = || store.record.position_from(limits.list, first_new, name);
         if let Some(position) = position.or_else(earlier) {
             positions.push(position);
             continue;
@@ -102,8 +102,8 @@ fn positions_of(
             let free = unused.as_mut().and_then(Vec::pop).filter(|_| store.affords(moving));
             position = free.unwrap_or(position);
         }
-        added.push((name, add(store, limits, position, name)?));
-        positions.push(position);
+        first_new = first_new.min(position);
+        positions.push(add(store, limits, position, name)?);
     }
     Ok(positions)
 }
@@ -178,7 +178,12 @@ pub(crate) fn dimension(store: &mut Store, name: &str) -> Result<usize, Failure>
 }
 
 /// Returns the bits of tags, from a list of names. The tags with the bits `kept` stay.
-pub(crate) fn tag_bits(store: &mut Store, field: &str, tags: &Json, kept: u64) -> Result<u64, Failure> {
+pub(crate) fn tag_bits(
+    store: &mut Store,
+    field: &str,
+    tags: &Json,
+    kept: u64,
+) -> Result<u64, Failure> {
     let wrong = || Failure::bad_arguments(format!("`{field}` is a list of names"));
     let tags = tags.as_list().ok_or_else(wrong)?;
     if tags.len() > TAGS_MAX {

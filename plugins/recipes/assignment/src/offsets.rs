@@ -191,8 +191,8 @@ fn led_by_others(store: &Store, partitions: &[(u32, Option<u16>)]) -> Result<Vec
 /// Begins new epochs for sorted partitions whose offsets were changed behind their owners. The
 /// owners can't commit what they have processed from the earlier offsets, and start again.
 fn begin_epochs(store: &mut Store, held: &Held, partitions: &[u32]) -> Result<(), Failure> {
-    let done =
-        store.edit(held, partitions, |store, _, entry| entry.renew(&store.presence(), store.zxid))?;
+    let done = store
+        .edit(held, partitions, |store, _, entry| entry.renew(&store.presence(), store.zxid))?;
     if done < partitions.len() { Err(too_many_epochs()) } else { Ok(()) }
 }
 

@@ -193,9 +193,8 @@ fn read_snapshot(store: &Store, first: u16) -> Result<Read, Failure> {
         let is_weighted = held.settings().strategy == Strategy::Weighted;
         let dimensions =
             if group.limited { group.dimensions.len() } else { usize::from(is_weighted) };
-        let is_unread = |anchor: &Held| {
-            !(first..id).contains(&anchor.id) && !anchors.contains_key(&anchor.id)
-        };
+        let is_unread =
+            |anchor: &Held| !(first..id).contains(&anchor.id) && !anchors.contains_key(&anchor.id);
         let anchor = together::anchor(store, &held)?.filter(is_unread);
         if let Some(anchor) = &anchor {
             usage.add(anchor, dimensions, seats);

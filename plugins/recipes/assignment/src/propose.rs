@@ -8,7 +8,10 @@
 use quorate_guest::{Failure, Json, context, object, tree};
 use quorate_planner::{
     Rule,
-    layout::{Maintenance, PAGE_PARTITIONS, PLANNER_MARK, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel},
+    layout::{
+        Maintenance, PAGE_PARTITIONS, PLANNER_MARK, PROPOSAL_CHANGES_MAX, Proposal, Retarget,
+        change_fuel,
+    },
 };
 
 use crate::{

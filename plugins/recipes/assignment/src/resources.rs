@@ -110,7 +110,8 @@ fn take(
         let built_in = if settings.external { "sticky" } else { &name };
         let found = STRATEGIES.iter().find(|(known, _)| *known == built_in);
         let unknown = || {
-            let names: Vec<&str> = STRATEGIES.iter().map(|(name, _)| *name).chain([EXTERNAL]).collect();
+            let names: Vec<&str> =
+                STRATEGIES.iter().map(|(name, _)| *name).chain([EXTERNAL]).collect();
             Failure::bad_arguments(format!("no strategy `{name}`: there are {}", names.join(", ")))
         };
         settings.strategy = found.ok_or_else(unknown)?.1;

@@ -21,7 +21,6 @@ use quorate_client::{
 use super::{
     Target,
     member::MemberSettings,
-    operate,
     process::{MembershipLease, Process, Started},
     worker::{Confirm, Exchange},
 };
@@ -44,7 +43,7 @@ pub struct Join {
     #[arg(long, value_name = "KEY=VALUE,...")]
     meta: Option<MemberSettings>,
     /// How long to wait for the member after it has stopped. A restart within this time moves
-    /// nothing; at most 24h.
+    /// nothing; at most 24h. It implies --takeover.
     #[arg(long, value_name = "TIME", value_parser = self::grace)]
     grace: Option<Duration>,
     /// Take over the id if another session has it.
@@ -154,9 +153,13 @@ async fn unless_stopped<T>(
 }
 
 /// Drains a member, and waits until it has no partitions.
-async fn drained(assignment: &Assignment, id: &str) -> Outcome {
-    assignment.drain(id).await?;
-    operate::wait_until_drained(assignment, id).await
+///
+/// Errors: Failed if no other member can take some of them.
+async fn drained(membership: &Membership) -> Outcome {
+    if membership.drain().await? {
+        return Ok(());
+    }
+    Err(Failure::failed("no other member can take its remaining partitions"))
 }
 
 impl Joined {
@@ -169,11 +172,10 @@ impl Joined {
         let mut exchange = Exchange::new(output, confirm, tokio::io::stdout(), lines, passthrough);
         output.remark("It is a member until this is interrupted (Ctrl-C).");
 
-        let assignment = self.assignment.clone();
         let id = self.membership.id().to_owned();
         let mut stop_requested = false;
-        let mut draining = None;
         {
+            let mut draining = None;
             let exchanging = exchange.run(&self.membership);
             tokio::pin!(exchanging);
             loop {
@@ -181,7 +183,7 @@ impl Joined {
                     () = &mut exchanging => break,
                     signal = self.signals.ending() => match is_stopping(signal) {
                         true if self.drain && !std::mem::replace(&mut stop_requested, true) => {
-                            draining = Some(Box::pin(drained(&assignment, &id)));
+                            draining = Some(Box::pin(drained(&self.membership)));
                         }
                         _ => break,
                     },
@@ -233,9 +235,10 @@ impl Joined {
         let lost = self.membership.guard().ended();
         tokio::pin!(lost);
         let mut stop_requested = false;
-        let mut draining = None;
         let mut is_over = false;
         let code = {
+            let mut draining = None;
+
             // The same future is used for the whole loop, because a confirmation can take longer
             // than the time between two deadline checks.
             let exchanging = exchange.run(&self.membership);
@@ -256,7 +259,7 @@ impl Joined {
                             output.remark(&format!(
                                 "quorate: {id} gives its partitions to others; {next}"
                             ));
-                            draining = Some(Box::pin(drained(&assignment, &id)));
+                            draining = Some(Box::pin(drained(&self.membership)));
                         }
                         _ => process.send(signal),
                     },

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, str::FromStr};
 
 use quorate_client::recipes::assignment::{
-    Joining,
+    Joining, Member,
     planner::{
         Standing,
         layout::{DIMENSIONS_MAX, Group, Seat},
@@ -128,6 +128,13 @@ impl MemberSettings {
             joining = joining.meta(Value::Object(meta));
         }
         joining
+    }
+
+    /// Returns a simulated member with these settings.
+    pub(super) fn described(&self, id: &str, number: u16) -> Member {
+        let Self { region, zone, rack, capacity, max, limits, tags, .. } = self.clone();
+        let id = id.to_owned();
+        Member { id, number, region, zone, rack, capacity, max, limits, tags, ..Member::default() }
     }
 
     /// Returns what the planner sees of a member that doesn't exist yet. New names are added to the

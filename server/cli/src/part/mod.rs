@@ -6,7 +6,7 @@
 //! | show groups, partitions, members and owners | `show.rs` |
 //! | join, and have a command do the work | `join.rs`, `worker.rs`, `process.rs` |
 //! | see what would move, and why | `plan.rs`, `why.rs` |
-//! | try out settings and failures without a cluster | `simulate.rs`, `scenario.rs` |
+//! | try out settings and failures without a cluster | `simulate.rs`, `scenario.rs`, `external.rs` |
 //! | commit offsets | `offsets.rs` |
 //!
 //! Not here: how partitions are assigned (`core/planner`) and handed over
@@ -28,6 +28,7 @@ use crate::{
 };
 
 pub mod create;
+mod external;
 pub mod join;
 pub mod member;
 pub mod offsets;
@@ -129,7 +130,7 @@ pub enum Commands {
     ///
     /// Example: quorate part simulate scenario.toml
     Simulate(simulate::Simulate),
-    /// Commit and list the offsets of partitions.
+    /// Commit, set and list the offsets of partitions.
     #[command(subcommand)]
     Offsets(offsets::Commands),
 }

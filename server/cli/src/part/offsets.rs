@@ -35,6 +35,26 @@ pub enum Commands {
         #[arg(long)]
         rewind: bool,
     },
+    /// Set the offset of one partition or of all, whether consumers run or not.
+    ///
+    /// A partition with an owner gets a new epoch. So the owner can't commit over the new offset,
+    /// and starts again from it.
+    ///
+    /// Example: quorate part offsets set orders 0 --all
+    #[command(group = clap::ArgGroup::new("which").required(true).args(["partition", "all"]))]
+    Set {
+        /// Group and resource.
+        #[command(flatten)]
+        target: Target,
+        /// The offset.
+        offset: u64,
+        /// Number of the partition, from 0.
+        #[arg(long, value_name = "N")]
+        partition: Option<u32>,
+        /// Set the offsets of all partitions.
+        #[arg(long)]
+        all: bool,
+    },
     /// Store the end of a partition, from which its lag is calculated.
     ///
     /// Example: quorate part offsets end orders 17 5000
@@ -46,6 +66,9 @@ pub enum Commands {
         partition: u32,
         /// The offset after the last one. It is ignored if it is lower than the stored one.
         offset: u64,
+        /// Allow a lower end than the stored one, for a source that was created again.
+        #[arg(long)]
+        reset: bool,
     },
     /// List offsets, ends and lags of all partitions.
     ///
@@ -71,7 +94,7 @@ async fn epoch(assignment: &Assignment, target: &Target, partition: u32) -> Outc
     check_partition(&resource, partition, count)?;
     let epoch = state.partition(&resource, partition).map_or(0, |view| view.epoch);
     if epoch == 0 {
-        let next = "offsets can be committed when a member has it";
+        let next = "`quorate part offsets set` needs no owner";
         return Err(not_found(format!(
             "partition {partition} of {resource} has had no owner yet; {next}"
         )));
@@ -100,10 +123,25 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             })
             .await
         }
-        Commands::End { target, partition, offset } => {
+        Commands::Set { target, offset, partition, all: _ } => {
             write(globals, &target.instance, &target.name.group, async |assignment| {
                 let resource = target.find_resource(assignment).await?;
-                Ok(assignment.ends(&resource, &[(partition, offset)]).await?)
+                match partition {
+                    Some(at) => assignment.set_offsets(&resource, &[(at, offset)]).await?,
+                    None => assignment.set_all_offsets(&resource, offset).await?,
+                }
+                Ok(())
+            })
+            .await
+        }
+        Commands::End { target, partition, offset, reset } => {
+            write(globals, &target.instance, &target.name.group, async |assignment| {
+                let resource = target.find_resource(assignment).await?;
+                let ends = [(partition, offset)];
+                if reset {
+                    return Ok(assignment.reset_ends(&resource, &ends).await?);
+                }
+                Ok(assignment.ends(&resource, &ends).await?)
             })
             .await
         }

@@ -82,7 +82,7 @@ fn has(state: &TableState, member: &str) -> usize {
 }
 
 /// Waits until a member has no partitions.
-pub(super) async fn wait_until_drained(assignment: &Assignment, member: &str) -> Outcome {
+async fn wait_until_drained(assignment: &Assignment, member: &str) -> Outcome {
     Ok(assignment.table().await?.wait_for(|state| has(state, member) == 0).await?)
 }
 

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use quorate_client::recipes::assignment::Member as DescribedMember;
 use quorate_client::recipes::assignment::planner::{
     Event, Member, NOBODY, Problem, Resource, Standing, Strategy,
     layout::{Group, PAGE_PARTITIONS, REPLICAS_MAX},
@@ -43,8 +44,7 @@ pub(super) struct ResourceText {
     partitions: u32,
     #[serde(default = "one")]
     replicas: u8,
-    #[serde(default)]
-    strategy: StrategyText,
+    strategy: Option<StrategyText>,
     #[serde(default)]
     spread: SpreadText,
     #[serde(default)]
@@ -64,14 +64,14 @@ fn one() -> u8 {
     1
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum StrategyText {
     Range,
     RoundRobin,
-    #[default]
     Sticky,
     Weighted,
+    External,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -126,16 +126,20 @@ pub(super) struct SimulatedGroup {
     pub(super) problem: Problem,
     /// Numbers of the members by id, including lost members.
     members: BTreeMap<String, u16>,
+    /// The members as a planner of the user sees them, by number.
+    descriptions: BTreeMap<u16, DescribedMember>,
+    /// Whether resources without a strategy are external.
+    is_external_by_default: bool,
     names: Group,
 }
 
 /// Events with their positions in the text.
 pub(super) type Events = Vec<(Range<usize>, EventText)>;
 
-/// Parses a scenario.
+/// Parses a scenario. With a planner of the user, resources without a strategy are external.
 ///
 /// Errors: line, field, and what is wrong with it.
-pub(super) fn read(text: &str) -> Result<(SimulatedGroup, Events), String> {
+pub(super) fn read(text: &str, has_planner: bool) -> Result<(SimulatedGroup, Events), String> {
     let scenario: Scenario = toml::from_str(text).map_err(|error| {
         let why = error.to_string().trim_end().to_owned();
         let is_event = why.contains("[[events]]") && why.contains("exactly 1");
@@ -149,7 +153,9 @@ pub(super) fn read(text: &str) -> Result<(SimulatedGroup, Events), String> {
         ));
     }
 
-    let mut simulated = SimulatedGroup::default();
+    let mut simulated =
+        SimulatedGroup { is_external_by_default: has_planner, ..SimulatedGroup::default() };
+    simulated.problem.steps_in = true;
     simulated.names.dimensions.push("load".into());
     simulated.problem.moves_max = scenario.moves_max;
     for resource in scenario.resources {
@@ -302,6 +308,7 @@ impl SimulatedGroup {
             }
             let number =
                 u16::try_from(self.members.len() + 1).map_err(|_| "count: too many members")?;
+            self.descriptions.insert(number, settings.described(&id, number));
             self.members.insert(id, number);
             members.push(Member {
                 number,
@@ -354,14 +361,19 @@ impl SimulatedGroup {
                 .ok_or("tags: a group has 64 at most")
         };
 
+        let default =
+            if self.is_external_by_default { StrategyText::External } else { StrategyText::Sticky };
+        let strategy = text.strategy.unwrap_or(default);
+
         Ok(Resource {
+            external: matches!(strategy, StrategyText::External),
             tags: bits(text.tags)?,
             near: bits(text.near)?,
             id: u16::try_from(self.names.resources.len()).map_err(|_| "too many resources")?,
-            strategy: match text.strategy {
+            strategy: match strategy {
                 StrategyText::Range => Strategy::Range,
                 StrategyText::RoundRobin => Strategy::RoundRobin,
-                StrategyText::Sticky => Strategy::Sticky,
+                StrategyText::Sticky | StrategyText::External => Strategy::Sticky,
                 StrategyText::Weighted => Strategy::Weighted,
             },
             replicas: text.replicas,
@@ -373,6 +385,20 @@ impl SimulatedGroup {
             tolerance: text.tolerance,
             ..Resource::default()
         })
+    }
+
+    /// Returns the number of a member, even if it is lost.
+    pub(super) fn number_of(&self, id: &str) -> Option<u16> {
+        self.members.get(id).copied()
+    }
+
+    /// Returns a member as a planner of the user sees it.
+    pub(super) fn described(&self, member: &Member) -> DescribedMember {
+        DescribedMember {
+            present: member.standing != Standing::Away,
+            drained: member.standing == Standing::Drained,
+            ..self.descriptions.get(&member.number).cloned().unwrap_or_default()
+        }
     }
 
     /// Returns the name of a resource.
@@ -406,14 +432,14 @@ mod tests {
             (&format!("{GOOD}\n[[events]]\nexplode = \"a1\""), "line 11"),
             (&format!("{GOOD}\n[[events]]\nlose = \"a1\"\ndrain = \"a2\""), "an event has one key"),
         ] {
-            let error = read(text).expect_err(text);
+            let error = read(text, false).expect_err(text);
             assert!(error.contains(expected), "{text}\n--\n{error}");
         }
     }
 
     #[test]
     fn events_name_members_and_zones_that_are_there() {
-        let (mut simulated, _) = read(GOOD).expect("good");
+        let (mut simulated, _) = read(GOOD, false).expect("good");
         assert_eq!(simulated.events(EventText::Lose("a2".into())), Ok(vec![Event::Loss(2)]));
         assert_eq!(
             simulated.events(EventText::LoseZone("z".into())),

@@ -188,6 +188,7 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
     let assignment = target.group(&client);
     let state = assignment.read_for_planning().await?;
     let info = assignment.info().await?;
+    let has_external = state.snapshot.resources.iter().any(|stored| stored.settings.external);
 
     let mut group = json!({
         "group": target.name.group,
@@ -198,6 +199,13 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
         "lost_max": info.lost_max,
         "planning": info.planning,
         "no_plan": plan_failure(globals, &target).await,
+        "confirm_ms": info.confirm_ms.filter(|ms| *ms > 0),
+        "overdue_releases": info.overdue_releases.filter(|count| *count > 0),
+        "step_in_ms": info.step_in_ms.filter(|_| has_external),
+        "planner": info.planner,
+        "planner_due": info.planner_due,
+        "planner_due_ms": info.planner_due_ms,
+        "planner_failure": info.planner_failure,
     });
 
     let resources = resource_rows(&assignment, &target, &state).await?;
@@ -219,7 +227,10 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
     }
 
     if let Some(fields) = group.as_object_mut() {
-        fields.retain(|name, value| name != "no_plan" || !value.is_null());
+        let is_always_shown = |name: &str| {
+            ["maintenance", "planning"].contains(&name) || (has_external && name == "planner")
+        };
+        fields.retain(|name, value| !value.is_null() || is_always_shown(name));
     }
     output.show(&group)?;
     for (title, rows) in [
@@ -255,8 +266,6 @@ async fn resource_rows(
         let info: ResourceInfo = assignment.resource(&name).await?;
         let Some(stored) = state.resource(&name) else { continue };
         let Counts { partitions, owned, moving } = Counts::of(stored);
-        let states: Vec<String> =
-            info.states.iter().map(|(name, count)| format!("{name}={count}")).collect();
 
         rows.push(json!({
             "resource": name,
@@ -273,12 +282,26 @@ async fn resource_rows(
             "member_max": (info.member_max > 0).then_some(info.member_max),
             "tolerance": info.tolerance,
             "apart": info.apart,
+            "together": info.together,
             "pins": (!info.pins.is_empty()).then_some(&info.pins),
-            "states": states,
+            "states": states(&info),
             "config": info.config.as_ref().map(|config| config.to_value()),
         }));
     }
     Ok(rows)
+}
+
+/// Returns the states with the number of replicas that each partition has in them.
+fn states(info: &ResourceInfo) -> Vec<String> {
+    let mut left = info.replicas;
+    let mut states = Vec::new();
+    for (at, (name, count)) in info.states.iter().enumerate() {
+        // The last state has all further replicas.
+        let count = if at + 1 == info.states.len() { left } else { left.min(*count) };
+        left -= count;
+        states.extend((count > 0).then(|| format!("{name}={count}")));
+    }
+    states
 }
 
 /// Returns the rules that no plan can meet now.

@@ -6,10 +6,13 @@
 
 use std::path::PathBuf;
 
-use quorate_client::recipes::assignment::planner::{self, Outcome as Result, Simulation, simulate};
+use quorate_client::recipes::assignment::planner::{
+    self, Event, Outcome as Result, Plan, Problem, simulate_with,
+};
 use serde_json::{Value, json};
 
 use super::{
+    external::ExternalPlanner,
     scenario::{self, SimulatedGroup, at_line},
     show_rows,
 };
@@ -24,6 +27,10 @@ pub struct Simulate {
     /// The scenario, a TOML file; - reads standard input. docs/recipes/assignment-cli.md has the
     /// format.
     scenario: PathBuf,
+    /// A shell command that plans the resources whose strategy is external or not given. It reads
+    /// each problem as a line of JSON, and answers with a line; see docs/planners.md.
+    #[arg(long, value_name = "COMMAND")]
+    planner: Option<String>,
 }
 
 /// Explains the columns.
@@ -61,6 +68,39 @@ fn row(simulated: &SimulatedGroup, event: &str, outcomes: &[Result]) -> Value {
     })
 }
 
+/// Simulates the events of one row; without events, the first assignment.
+fn step(
+    simulated: &mut SimulatedGroup,
+    mut external: Option<&mut ExternalPlanner>,
+    name: &str,
+    events: Option<&[Event]>,
+) -> Outcome<Value> {
+    // `simulate_with` begins with a plan, which an earlier row has made already.
+    let mut is_settled = events.is_some();
+    let mut failure = None;
+    let mut plan = |problem: &Problem| match &mut external {
+        None => planner::plan(problem),
+        Some(_) if std::mem::take(&mut is_settled) || failure.is_some() => Plan::default(),
+        Some(external) => external.plan(simulated, problem).unwrap_or_else(|why| {
+            failure = Some(why);
+            Plan::default()
+        }),
+    };
+    let simulation = simulate_with(&simulated.problem, events.unwrap_or_default(), &mut plan);
+    if let Some(why) = failure {
+        return Err(Failure::failed(format!("the planner has failed at `{name}`: {why}")));
+    }
+
+    simulated.problem = simulation.end;
+    let outcomes = if events.is_some() { simulation.outcomes } else { vec![simulation.start] };
+    let mut row = row(simulated, name, &outcomes);
+    if let Some(external) = external {
+        let refused = std::mem::take(&mut external.refused);
+        row["refused"] = json!((!refused.is_empty()).then_some(refused));
+    }
+    Ok(row)
+}
+
 /// Runs a scenario.
 ///
 /// Errors: Usage, with line and field; NotFound if the file doesn't exist.
@@ -80,17 +120,19 @@ pub(super) fn run(globals: &Globals, args: Simulate) -> Outcome {
     })?;
 
     let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
-    let (mut simulated, events) = scenario::read(&text).map_err(wrong)?;
+    let (mut simulated, events) = scenario::read(&text, args.planner.is_some()).map_err(wrong)?;
+    if args.planner.is_some() && !simulated.problem.resources.iter().any(|one| one.external) {
+        return Err(wrong(
+            "the planner has nothing to plan; give a resource the strategy \"external\"".into(),
+        ));
+    }
+    let mut external = args.planner.as_deref().map(ExternalPlanner::start).transpose()?;
 
-    let Simulation { start, end, .. } = simulate(&simulated.problem, &[]);
-    simulated.problem = end;
-    let mut rows = vec![row(&simulated, "start", &[start])];
+    let mut rows = vec![step(&mut simulated, external.as_mut(), "start", None)?];
     for (at, event) in events {
         let name = event.describe();
         let events = simulated.events(event).map_err(|why| wrong(at_line(&text, &at, &why)))?;
-        let Simulation { outcomes, end, .. } = simulate(&simulated.problem, &events);
-        simulated.problem = end;
-        rows.push(row(&simulated, &name, &outcomes));
+        rows.push(step(&mut simulated, external.as_mut(), &name, Some(&events))?);
     }
 
     let output = globals.output();

@@ -61,7 +61,7 @@ pub(super) async fn why(globals: &Globals, args: WhyArgs) -> Outcome {
 
     let tables = ["members", "others"]
         .map(|name| remove(&mut all, name).as_array().cloned().unwrap_or_default());
-    for name in ["held_back", "no_plan"] {
+    for name in ["held_back", "plan", "no_plan"] {
         if all[name].is_null() {
             remove(&mut all, name);
         }

@@ -106,6 +106,29 @@ pub enum Commands {
         #[command(flatten)]
         instance: Instance,
     },
+    /// List the ready items in the order in which they would be taken, without taking them.
+    ///
+    /// Example: quorate queue peek jobs --max 20
+    Peek {
+        /// Name of the queue.
+        key: String,
+        /// Maximum number of items, up to 10000.
+        #[arg(long, value_name = "N", default_value_t = 10)]
+        max: usize,
+        /// Instance of the recipe.
+        #[command(flatten)]
+        instance: Instance,
+    },
+    /// Delete the ready and the delayed items. Items in flight and dead letters stay.
+    ///
+    /// Example: quorate queue purge jobs
+    Purge {
+        /// Name of the queue.
+        key: String,
+        /// Instance of the recipe.
+        #[command(flatten)]
+        instance: Instance,
+    },
     /// Change settings of a queue. Creates the queue if it doesn't exist.
     ///
     /// Example: quorate queue configure jobs --max 1000 --attempts 3
@@ -162,14 +185,18 @@ pub enum DeadCommands {
         #[command(flatten)]
         instance: Instance,
     },
-    /// Put a dead letter back into the queue.
+    /// Put a dead letter back into the queue, or all of them.
     ///
     /// Example: quorate queue dead revive jobs 00000000000000001042-000
     Revive {
         /// Name of the queue.
         key: String,
         /// Id of the dead letter.
-        id: String,
+        #[arg(required_unless_present = "all")]
+        id: Option<String>,
+        /// Revive all dead letters.
+        #[arg(long, conflicts_with = "id")]
+        all: bool,
         /// Instance of the recipe.
         #[command(flatten)]
         instance: Instance,
@@ -253,6 +280,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Ls { instance } => names::show_queues(globals, &instance).await,
         Commands::Show { key, instance } => show(globals, &key, &instance).await,
+        Commands::Peek { key, max, instance } => peek(globals, &key, max, &instance).await,
+        Commands::Purge { key, instance } => {
+            let purge = async |client: &Client| queue(client, &key, &instance).purge().await;
+            output.show(&json!({"purged": write(globals, purge).await?}))
+        }
         Commands::Configure {
             key,
             max,
@@ -298,13 +330,29 @@ async fn run_dead(globals: &Globals, command: DeadCommands) -> Outcome {
                 .collect();
             output.show(&rows)
         }
-        DeadCommands::Revive { key, id, instance } => {
+        DeadCommands::Revive { key, id: None, instance, .. } => {
+            let revive = async |client: &Client| queue(client, &key, &instance).revive_all().await;
+            output.show(&json!({"revived": write(globals, revive).await?}))
+        }
+        DeadCommands::Revive { key, id: Some(id), instance, .. } => {
             write(globals, async |client| queue(client, &key, &instance).revive(&id).await).await
         }
         DeadCommands::Rm { key, id, instance } => {
             write(globals, async |client| queue(client, &key, &instance).discard(&id).await).await
         }
     }
+}
+
+async fn peek(globals: &Globals, key: &str, max: usize, instance: &Instance) -> Outcome {
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
+    let items = queue(&client, key, instance).peek_as::<Payload>(max).await?;
+
+    let rows = items.iter().map(|item| {
+        let row = Row::new(output).with("id", &item.id).with("priority", item.priority);
+        row.with("attempts", item.attempts).with_payload("data", Some(&item.data))
+    });
+    output.show(&rows.collect::<Vec<_>>())
 }
 
 async fn show(globals: &Globals, key: &str, instance: &Instance) -> Outcome {

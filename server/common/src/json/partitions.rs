@@ -239,7 +239,9 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
         || explanation.others.iter().any(|other| matches!(other.obstacle, Obstacle::None));
     let chooser = chooser(state, stored, &entry);
     let because = |why: Why| match (&chooser, why) {
-        (Some(chooser), Why::Balance | Why::Near | Why::Alone) => format!("{chooser} has chosen it"),
+        (Some(chooser), Why::Balance | Why::Near | Why::Alone) => {
+            format!("{chooser} has chosen it")
+        }
         _ => reason(why).to_owned(),
     };
     let not_because = |hindrance: Obstacle| match (&chooser, hindrance) {

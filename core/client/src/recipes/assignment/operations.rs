@@ -7,9 +7,7 @@ use std::{ops::Range, time::Duration};
 use quorate_model::Code;
 use quorate_planner::layout::Entry;
 
-use super::{
-    Assignment, Membership, OFFSETS_PIECE, ResourceSettings, TableState, pieces,
-};
+use super::{Assignment, Membership, OFFSETS_PIECE, ResourceSettings, TableState, pieces};
 use crate::{recipes::Args, types::error::Result};
 
 /// Maximum number of offsets that one call sets.
@@ -136,7 +134,8 @@ impl Membership {
 
 /// Returns the partitions that a member has.
 fn entries_of(state: &TableState, member: u16) -> impl Iterator<Item = Entry> + '_ {
-    let named = state.snapshot.resources.iter().flat_map(move |stored| stored.partitions_of(member));
+    let named =
+        state.snapshot.resources.iter().flat_map(move |stored| stored.partitions_of(member));
     named.map(|(_, entry)| entry).filter(move |entry| entry.is_held_by(member))
 }
 

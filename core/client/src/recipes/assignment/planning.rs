@@ -230,7 +230,8 @@ where
         mut changes: impl Stream<Item = Result<T>> + Unpin,
     ) -> Result<()> {
         let assignment = self.assignment;
-        let stat = async |name: &str| assignment.instance.client.exists(&assignment.path(name)).await;
+        let stat =
+            async |name: &str| assignment.instance.client.exists(assignment.path(name)).await;
 
         loop {
             sleep(GATHERING).await;
@@ -253,9 +254,8 @@ where
                 Next::WaitForMoves => {
                     let mut table = assignment.table().await?;
                     let moving = table.now().snapshot.under_way();
-                    let has_room = |state: &TableState| {
-                        moving == 0 || state.snapshot.under_way() < moving
-                    };
+                    let has_room =
+                        |state: &TableState| moving == 0 || state.snapshot.under_way() < moving;
                     tokio::select! {
                         result = table.wait_for(has_room) => result?,
                         result = next_change(&mut changes) => result?,
@@ -291,7 +291,8 @@ where
         }
 
         // A change can be refused for lack of room that a later piece has made.
-        let lacked_room = ["capacity", "max"].iter().any(|rule| proposed.refused.contains_key(*rule));
+        let lacked_room =
+            ["capacity", "max"].iter().any(|rule| proposed.refused.contains_key(*rule));
         let is_complete =
             !has_more && proposed.outdated == 0 && !(lacked_room && proposed.applied > 0);
         let report: Args = report

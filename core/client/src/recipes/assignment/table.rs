@@ -428,7 +428,8 @@ impl Assignment {
 /// Reads how many orders the members have reported as unconfirmed.
 async fn read_unconfirmed(assignment: &Assignment, state: &mut TableState) -> Result<()> {
     let mut reports = BTreeMap::new();
-    let mut listed = assignment.instance.client.children(assignment.path("/u")).with_data().stream();
+    let mut listed =
+        assignment.instance.client.children(assignment.path("/u")).with_data().stream();
     while let Some(child) = listed.next().await {
         let child = match child {
             Err(error) if error.code() == Code::NoNode => break,
@@ -515,7 +516,8 @@ async fn read_resources(assignment: &Assignment, state: &mut TableState) -> Resu
         if settings.follows {
             let anchor = data(assignment, &format!("{path}/together")).await?.unwrap_or_default().0;
             let is_anchor = |name: &String| !name.is_empty() && name.as_bytes() == anchor;
-            together = Some(group.resources.iter().position(is_anchor).map_or(u16::MAX, |id| id as u16));
+            together =
+                Some(group.resources.iter().position(is_anchor).map_or(u16::MAX, |id| id as u16));
         }
         resources.push(Stored { id: id as u16, settings, entries, weights: Vec::new(), together });
     }

@@ -85,7 +85,11 @@ impl Drop for Watchdog {
 }
 
 impl Watched {
-    async fn run(mut self, confirmed: Arc<Mutex<BTreeMap<Key, Stage>>>, late: watch::Sender<usize>) {
+    async fn run(
+        mut self,
+        confirmed: Arc<Mutex<BTreeMap<Key, Stage>>>,
+        late: watch::Sender<usize>,
+    ) {
         let mut waiting: BTreeMap<Key, Instant> = BTreeMap::new();
         let mut reported = 0;
         let mut reported_at = Instant::now();

@@ -70,6 +70,12 @@ const EVENTS: &str = "events";
 /// The method of `assignment` whose arguments are binary: a version, and the group with its length.
 const PROPOSE: &str = "propose";
 
+/// The first byte of a proposal of an elected planner, whose token (8 bytes) precedes the version.
+const PLANNER_MARK: u8 = 0x81;
+
+/// The version of the proposals whose group can be read.
+const PROPOSAL_VERSION: u8 = 1;
+
 /// The name that only a grant for all names matches.
 const ALL_NAMES: &str = "*";
 
@@ -124,7 +130,8 @@ pub fn grant_for_read(path: &str) -> Option<Grant> {
 }
 
 fn proposed_group(args: &[u8]) -> Option<&str> {
-    let (length, rest) = args.get(1..)?.split_first_chunk()?;
+    let proposal = if args.first() == Some(&PLANNER_MARK) { args.get(9..)? } else { args };
+    let (length, rest) = proposal.strip_prefix(&[PROPOSAL_VERSION])?.split_first_chunk()?;
     let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
     std::str::from_utf8(rest.get(..length)?).ok()
 }
@@ -243,6 +250,15 @@ mod tests {
         assert_eq!(needed("assignment", "propose", b"\x01\x04\0\0\0shop..."), "assignment:shop");
         assert_eq!(needed("assignment", "propose", args), "assignment:*");
         assert_eq!(needed("limiter", "hit", args), "");
+    }
+
+    #[test]
+    fn the_group_of_an_elected_planner_follows_its_token() {
+        let needed = |args: &[u8]| needed("assignment", "propose", args);
+        assert_eq!(needed(b"\x81\x04\0\0\0mine\x01\x04\0\0\0shop..."), "assignment:shop");
+        assert_eq!(needed(b"\x81\x04\0\0\0mine"), "assignment:*");
+        assert_eq!(needed(b"\x81\x04"), "assignment:*");
+        assert_eq!(needed(b"\x80\x04\0\0\0mine\x01\x04\0\0\0shop..."), "assignment:*");
     }
 
     #[test]
