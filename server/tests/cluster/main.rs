@@ -13,6 +13,7 @@ mod grants;
 mod namespaces;
 mod node;
 mod out_of_service;
+mod planners;
 mod reads;
 mod recipes;
 mod services;

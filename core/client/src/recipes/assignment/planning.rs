@@ -231,7 +231,7 @@ where
     ) -> Result<()> {
         let assignment = self.assignment;
         let stat =
-            async |name: &str| assignment.instance.client.exists(&assignment.path(name)).await;
+            async |name: &str| assignment.instance.client.exists(assignment.path(name)).await;
 
         loop {
             sleep(GATHERING).await;
