@@ -13,6 +13,7 @@ use crate::step::{self, cargo_command};
 
 pub(crate) mod bench;
 pub(crate) mod display;
+pub(crate) mod frameworks;
 pub(crate) mod node;
 pub(crate) mod python;
 pub(crate) mod swift;

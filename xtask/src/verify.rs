@@ -36,13 +36,14 @@ pub(crate) const PLAIN: [Step; 5] = [
 ];
 
 /// The steps that `cargo xtask test --all` adds.
-pub(crate) const REMAINING: [Step; 12] = [
+pub(crate) const REMAINING: [Step; 13] = [
     ("deny", |_| deny(&["bans", "licenses", "sources"])),
     ("clippy", |_| clippy()),
     ("plugins", |_| plugins::verify()),
     ("zookeeper", rust::zookeeper),
     ("disks", rust::disks),
     ("desktop", sdk::python::verify_desktop),
+    ("frameworks", sdk::frameworks::verify),
     ("console", console::verify),
     ("swift", |_| sdk::swift::verify()),
     ("packages", packages::verify),
@@ -59,7 +60,7 @@ const RESULTS_FILE: &str = "QUORATE_TEST_RESULTS";
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
     /// Run only these steps: fmt, tidy, tests, python, node, deny, clippy, plugins, zookeeper,
-    /// disks, desktop, console, swift, packages, etcd, mutants, docs.
+    /// disks, desktop, frameworks, console, swift, packages, etcd, mutants, docs.
     steps: Vec<String>,
 }
 

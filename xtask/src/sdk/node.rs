@@ -104,10 +104,7 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
     let built = super::build()?;
     let package = package();
     let modules = tools().join("node_modules");
-    // A program that has loaded the old file keeps it.
-    let new = package.join(format!("{ADDON}.new"));
-    fs::copy(built.join(LIBRARY), &new)?;
-    fs::rename(new, package.join(ADDON))?;
+    place_native_part(&built)?;
     // The provider for OpenFeature needs OpenFeature's own package, as in an app.
     link(&modules, &package)?;
 
@@ -115,6 +112,15 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
     let mut tests = command("node", &package, &["test/run.js"]);
     tests.env("QUORATE_BIN", built.join("quorate"));
     run_tests("node", tests, report)
+}
+
+/// Copies the native part from the folder `built` into the package.
+pub(super) fn place_native_part(built: &Path) -> Result<()> {
+    // A program that has loaded the old file keeps it.
+    let new = package().join(format!("{ADDON}.new"));
+    fs::copy(built.join(LIBRARY), &new)?;
+    fs::rename(new, package().join(ADDON))?;
+    Ok(())
 }
 
 /// Makes npm packages that install without Rust, in `folder`: `quorate`, and the native part for

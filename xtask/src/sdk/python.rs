@@ -49,7 +49,7 @@ pub(crate) fn require_python() -> Result<()> {
 }
 
 /// A tool that runs in the package's folder. Its caches are in `target/tools`.
-fn tool(name: &str, args: &[&str]) -> Command {
+pub(super) fn tool(name: &str, args: &[&str]) -> Command {
     let mut command = Command::new(tools().join("bin").join(name));
     let caches = tools().join("caches");
     command.args(args).current_dir(package());
@@ -65,23 +65,28 @@ fn tool(name: &str, args: &[&str]) -> Command {
 /// there.
 pub(crate) fn install_tools() -> Result<()> {
     require_python()?;
-    let wanted = package().join("requirements-test.txt");
-    let home = tools();
-    let requirements = fs::read(&wanted)?;
+    install(&package().join("requirements-test.txt"), &tools())
+}
+
+/// Makes a virtual environment in `home` with the packages of the file `wanted`, unless these
+/// versions are there.
+pub(super) fn install(wanted: &Path, home: &Path) -> Result<()> {
+    let requirements = fs::read(wanted)?;
     let installed = home.join("installed.txt");
     if fs::read(&installed).is_ok_and(|present| present == requirements) {
         return Ok(());
     }
 
-    println!("installing the tools of the Python SDK into {}", home.display());
+    println!("installing Python packages for tests into {}", home.display());
     let mut venv = Command::new("python3");
-    venv.args(["-m", "venv", "--clear"]).arg(&home);
+    venv.args(["-m", "venv", "--clear"]).arg(home);
     step::run(venv)?;
 
     let options = ["--quiet", "--disable-pip-version-check", "--no-input", "--no-deps"];
-    let mut install = tool("python", &["-m", "pip", "install"]);
-    install.args(options).args(["--require-hashes", "--only-binary=:all:", "-r"]).arg(&wanted);
-    step::run(install).context("can't install the tools of the Python SDK; pip needs PyPI once")?;
+    let mut install = Command::new(home.join("bin/python"));
+    install.args(["-m", "pip", "install"]);
+    install.args(options).args(["--require-hashes", "--only-binary=:all:", "-r"]).arg(wanted);
+    step::run(install).context("can't install Python packages for tests; pip needs PyPI once")?;
     fs::write(installed, requirements)?;
     Ok(())
 }
@@ -113,16 +118,21 @@ pub(crate) fn verify_desktop(report: &mut Report) -> Result<()> {
 fn pytest() -> Result<Command> {
     install_tools()?;
     let built = super::build()?;
-    // A program that has loaded the old file keeps it.
-    let module = package().join(MODULE);
-    let new = package().join(format!("{MODULE}.new"));
-    fs::copy(built.join(LIBRARY), &new)?;
-    fs::rename(new, module)?;
+    place_native_part(&built)?;
 
     // The summary names the tests that have failed or were skipped.
     let mut tests = tool("pytest", &["-p", "no:cacheprovider", "-rfEs"]);
     tests.env("QUORATE_BIN", built.join("quorate"));
     Ok(tests)
+}
+
+/// Copies the native part from the folder `built` into the package.
+pub(super) fn place_native_part(built: &Path) -> Result<()> {
+    // A program that has loaded the old file keeps it.
+    let new = package().join(format!("{MODULE}.new"));
+    fs::copy(built.join(LIBRARY), &new)?;
+    fs::rename(new, package().join(MODULE))?;
+    Ok(())
 }
 
 /// Returns pip, which installs packages into other environments with `--python`.
