@@ -31,7 +31,6 @@ pub use backlog::ReadyItem;
 pub use job::Job;
 use job::TakenItem;
 
-pub use crate::service::Outcome;
 pub use worker::CONCURRENCY_MAX;
 
 /// Greatest priority.
