@@ -11,7 +11,7 @@ import warnings
 import pytest
 
 import quorate
-from quorate import errors, sync
+from quorate import errors, sync, testing
 from waiting import LIMIT, until, wait_until
 
 
@@ -60,6 +60,55 @@ async def test_a_cancellation_lets_jobs_finish_and_a_second_one_gives_them_back(
         with pytest.raises(asyncio.CancelledError):
             await working
         assert [(job.data, job.attempts) for job in await queue.try_take(9)] == [("endless", 1), ("waiting", 1)]
+
+
+async def test_all_loops_continue_after_an_outage_that_is_longer_than_the_session():
+    running, sent = set(), []
+
+    async def hold(name):
+        running.add(name)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            running.remove(name)
+
+    async def send(job):
+        sent.append(job.data)
+
+    def plan(problem):
+        return {("orders", each.partition): ["w1"] for each in problem.resources[0].partitions}
+
+    with testing.Server() as server:
+        async with quorate.connect(server.endpoints, timeout=4) as client, asyncio.TaskGroup() as loops:
+            shop = client.assignment("shop")
+            await shop.create("orders", partitions=1, strategy="external")
+            await shop.configure_group(step_in=600)
+            tasks = [
+                loops.create_task(client.queue("mails").work(send)),
+                loops.create_task(client.election("cron").run(lambda lease: hold("leader"))),
+                loops.create_task(shop.member("w1").run(lambda owned: hold(owned.partition))),
+                loops.create_task(shop.plan_with(plan)),
+            ]
+            await asyncio.to_thread(wait_until, lambda: running == {"leader", 0})
+
+            first_session = client.session_id
+            server.pause(1)
+            async for state in client.states():
+                if state == "Lost":
+                    break
+            await asyncio.to_thread(wait_until, lambda: not running)
+            server.resume(1)
+
+            await asyncio.to_thread(wait_until, lambda: running == {"leader", 0})
+            assert client.session_id != first_session
+
+            # Only the planner can assign the new partition.
+            await shop.configure("orders", partitions=2)
+            await client.queue("mails").put("hello")
+            await asyncio.to_thread(wait_until, lambda: running == {"leader", 0, 1} and sent == ["hello"])
+
+            for task in tasks:
+                task.cancel()
 
 
 async def test_a_loop_that_can_never_work_raises(quorate_target):
