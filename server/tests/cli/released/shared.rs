@@ -3,7 +3,7 @@
 
 use std::{fs, process::Command};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{operator, shared_file, znode};
 use crate::serve::{BINARY, Serve};
@@ -86,9 +86,21 @@ async fn open_data_directory(release: &str, expected: &Value) {
         let output = node.run(&arguments);
         let now: Value =
             serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{name}: {output:?}"));
-        let was = &expected["shown"][name];
-        assert!(has_all_of(&now, was), "`{name}` shows {now}, and showed {was}");
+        let was = corrected(name, &expected["shown"][name]);
+        assert!(has_all_of(&now, &was), "`{name}` shows {now}, and showed {was}");
     }
+}
+
+/// Returns what the release should have shown. It showed `follower=7` for any number of replicas.
+fn corrected(command: &str, shown: &Value) -> Value {
+    let mut right = shown.clone();
+    let states = match command {
+        "part describe shop/orders" => json!(["leader=1", "follower=1"]),
+        "part describe empty" => json!(["leader=1"]),
+        _ => return right,
+    };
+    right["resources"][0]["states"] = states;
+    right
 }
 
 async fn restore_backup(release: &str, expected: &Value) {
