@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "no step `test`; there are: fmt, tidy, tests, python, node, deny, clippy, plugins, zookeeper, disks, \
-             desktop, console, swift, packages, etcd, mutants, docs"
+             desktop, frameworks, console, swift, packages, etcd, mutants, docs"
         );
     }
 }
