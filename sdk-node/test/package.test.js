@@ -30,11 +30,14 @@ test('the types have the methods of every class', () => {
   const { Admin } = require('../lib/admin')
   const classes = { Admin, Client: quorate.Client, ...require('../lib/recipes'), ...require('../lib/values') }
   const { Job, Lease } = require('../lib/lease')
+  const { Assignment, PartitionMembership, RoutingTable } = require('../lib/assignment')
   Object.assign(classes, {
     Job,
     Lease,
     ...require('../lib/leases'),
-    ...require('../lib/assignment'),
+    Assignment,
+    PartitionMembership,
+    RoutingTable,
     ...require('../lib/flags'),
   })
 
