@@ -9,7 +9,11 @@ actor ScenarioLoop {
 
     private func note(_ what: JSONValue) { notes.append(what) }
 
-    func takeNote() -> JSONValue? { notes.isEmpty ? nil : notes.removeFirst() }
+    func takeNote() -> JSONValue? {
+        // A plain `nil` would be read as JSON's null.
+        if notes.isEmpty { return Optional.none }
+        return notes.removeFirst()
+    }
 
     func start(_ client: QuorateClient, kind: String, arguments: JSONValue?) {
         let name = arguments?["key"]?.text ?? arguments?["group"]?.text ?? ""
