@@ -291,15 +291,16 @@ async fn resource_rows(
     Ok(rows)
 }
 
-/// Returns the states with the number of replicas that each partition has in them.
+/// Returns the states with their numbers of replicas. Those that the user has set appear as they
+/// were set. The default has room for the most replicas, and appears with the real number.
 fn states(info: &ResourceInfo) -> Vec<String> {
-    let mut left = info.replicas;
-    let mut states = Vec::new();
-    for (at, (name, count)) in info.states.iter().enumerate() {
-        // The last state has all further replicas.
-        let count = if at + 1 == info.states.len() { left } else { left.min(*count) };
-        left -= count;
-        states.extend((count > 0).then(|| format!("{name}={count}")));
+    let mut states: Vec<String> =
+        info.states.iter().map(|(name, count)| format!("{name}={count}")).collect();
+
+    if states == ["leader=1", "follower=7"] {
+        let followers = info.replicas.saturating_sub(1);
+        states.pop();
+        states.extend((followers > 0).then(|| format!("follower={followers}")));
     }
     states
 }
