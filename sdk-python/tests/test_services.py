@@ -187,3 +187,41 @@ def test_a_plain_path_has_one_warning_with_the_remedy(endpoints, key):
         client.queue(key)
         assert ["?namespace=prod" in str(warning.message) for warning in caught] == [True]
         assert caught[0].filename == __file__
+
+
+async def test_part_why_names_the_plan_that_has_chosen_a_member(endpoints, key):
+    def plan(problem):
+        return {("orders", 0): ["w1"]}
+
+    async with quorate.connect(endpoints) as client, asyncio.TaskGroup() as loops:
+        shop = client.assignment(key)
+        await shop.create("orders", strategy="external")
+        await shop.configure_group(step_in=600)
+        owned = asyncio.Queue()
+        tasks = [
+            loops.create_task(shop.member("w1").run(owned.put)),
+            loops.create_task(shop.plan_with(plan, name="tenants")),
+        ]
+        await asyncio.wait_for(owned.get(), LIMIT)
+
+        command = [testing.binary(), "part", "why", f"{key}/orders", "0", "--endpoints", endpoints]
+        shown = await asyncio.to_thread(subprocess.check_output, command, text=True, timeout=LIMIT)
+        assert "the plan `tenants` has chosen it" in shown
+
+        for task in tasks:
+            task.cancel()
+
+
+async def test_a_member_with_a_grace_keeps_its_place_after_a_stop(quorate_target):
+    async with quorate.connect() as client:
+        shop = client.assignment("shop")
+        await shop.create("orders")
+        owned = asyncio.Queue()
+        consuming = asyncio.create_task(shop.member("w1", grace=600).run(owned.put))
+        await asyncio.wait_for(owned.get(), LIMIT)
+
+        consuming.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await consuming
+
+        assert [(member.id, member.present) for member in await shop.members()] == [("w1", False)]
