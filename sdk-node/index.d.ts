@@ -10,6 +10,7 @@ import type { Assignment } from './types/assignment'
 import type { Flags, FlagsOptions } from './types/flags'
 import type * as recipes from './types/recipes'
 import type { Holder, Json, Lease, LockLease, Stream, Waiting } from './types/leases'
+import type { RecipeClient, UntypedRecipe } from './types/typed'
 
 export type * from './types/admin'
 export type * from './types/assignment'
@@ -17,6 +18,7 @@ export type * from './types/flags'
 export * from './types/errors'
 export type * from './types/leases'
 export type * from './types/recipes'
+export type * from './types/typed'
 
 /** What a znode stores: text is written as UTF-8. */
 export type Data = string | Uint8Array
@@ -316,6 +318,8 @@ export class Client implements AsyncDisposable {
   call(instance: string, method: string, args?: Data, options?: Waiting & { timeoutMs?: number }): Promise<Reply>
   /** Runs a read-only method of any recipe. */
   query(instance: string, method: string, args?: Data, options?: ReadOptions): Promise<Reply>
+  /** Returns the methods of a recipe's instance. With `typeof` a recipe in TypeScript, they have its types. */
+  recipe<Of extends UntypedRecipe = UntypedRecipe>(instance: string): RecipeClient<Of>
 
   /** Waits for the lock of a key, or of several keys together. */
   lock(keys: string | string[], options?: LockOptions & { timeoutMs?: number }): Promise<LockLease>

@@ -13,6 +13,7 @@ const { acquire, holderDefaults, observe, Recipe, request, waiting } = require('
 const { Barrier, Election, Group, Semaphore } = require('./recipes')
 const { createOptions, list } = require('./steps')
 const { Stream } = require('./stream')
+const { typedRecipe } = require('./typed')
 const { Counter, IdRange, Queue, SharedValue, TokenBucket } = require('./values')
 
 const reading = { ...waiting, local: check.flag }
@@ -42,6 +43,7 @@ const watching = {
 class Client {
   #native
   #bodies
+  #knownQueries = new Set()
 
   constructor(native, bodies = new Bodies()) {
     this.#native = native
@@ -253,6 +255,11 @@ class Client {
     const { local = false, signal } = check.options(options, reading)
     const [on, name, data] = [check.text('instance', instance), check.text('method', method), check.data('args', args)]
     return finish(this.#native.query(queue, on, name, data, local), signal)
+  }
+
+  /** Returns an object whose methods are those of a recipe's instance. */
+  recipe(instance) {
+    return typedRecipe(this, this.#knownQueries, instance)
   }
 
   /** Acquires the lock of a key, or of several keys together. */

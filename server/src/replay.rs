@@ -16,6 +16,8 @@
 //! deadlines and hooks run, so a timer that the other component sets for an earlier time runs with
 //! the next such entry.
 
+pub mod shadow;
+
 use std::path::Path;
 
 use bytes::Bytes;
@@ -24,7 +26,7 @@ use quorate_node::{
     node::offline::{self, OfflineError},
     recipes::{
         engine::{self, Admitted, STACK_BYTES},
-        recording::{Head, Reader, RecordingError},
+        recording::{Entry, Head, Reader, RecordingError},
     },
 };
 use quorate_tree::{
@@ -223,24 +225,12 @@ fn run(
     let mut known = has_instance(&state, instance);
 
     while let Some(entry) = reader.entry().map_err(|error| refused(file, error))? {
-        let zxid = zxid_of(state.zxid_base(), entry.index);
-        // Only the very first entry comes before all zxids.
-        if zxid <= state.last_zxid() && (entry.index > 0 || !entry.command.is_empty()) {
-            return Err(damaged(format!("entry {zxid} does not follow {}", state.last_zxid())));
-        }
-
-        if entry.command.is_empty() {
-            if zxid > state.last_zxid() {
-                state.skip(zxid);
-                trial.skip(zxid);
-            }
+        let done = apply_entry(&mut state, &mut decoder, &entry, recipes).map_err(damaged)?;
+        let Some((command, applied)) = done else {
+            trial.skip_to(state.last_zxid());
             continue;
-        }
+        };
 
-        let command = decoder
-            .decode(&entry.command)
-            .map_err(|error| damaged(format!("entry {zxid}: {error}")))?;
-        let applied = state.apply(zxid, entry.term, &command, recipes);
         if trial.divergence.is_none() {
             calls += u64::from(is_call(&command, instance, &applied));
             trial.compare(
@@ -265,12 +255,10 @@ fn run(
     }
 
     if !known {
-        let view = state.view();
-        let names: Vec<String> = view.instances().map(|instance| instance.name).collect();
         return Err(OfflineError::Unusable(format!(
             "{}: the recording has no instance {instance}; name one with --instance: {}",
             file.display(),
-            if names.is_empty() { "there are none".into() } else { names.join(", ") }
+            instance_names(&state)
         )));
     }
 
@@ -284,6 +272,40 @@ fn run(
         calls,
         divergence,
     })
+}
+
+/// Applies an entry as the cluster did. Returns `None` for an entry of consensus itself.
+///
+/// Errors: a sentence, if the entry is out of order or can't be decoded.
+fn apply_entry(
+    state: &mut State,
+    decoder: &mut Decoder,
+    entry: &Entry,
+    recipes: &dyn Recipes,
+) -> Result<Option<(Command, Applied)>, String> {
+    let zxid = zxid_of(state.zxid_base(), entry.index);
+    // Only the very first entry comes before all zxids.
+    if zxid <= state.last_zxid() && (entry.index > 0 || !entry.command.is_empty()) {
+        return Err(format!("entry {zxid} does not follow {}", state.last_zxid()));
+    }
+
+    if entry.command.is_empty() {
+        if zxid > state.last_zxid() {
+            state.skip(zxid);
+        }
+        return Ok(None);
+    }
+
+    let command =
+        decoder.decode(&entry.command).map_err(|error| format!("entry {zxid}: {error}"))?;
+    let applied = state.apply(zxid, entry.term, &command, recipes);
+    Ok(Some((command, applied)))
+}
+
+/// Lists the instances for an error message.
+fn instance_names(state: &State) -> String {
+    let names: Vec<String> = state.view().instances().map(|instance| instance.name).collect();
+    if names.is_empty() { "there are none".into() } else { names.join(", ") }
 }
 
 fn has_instance(state: &State, instance: &str) -> bool {
@@ -324,8 +346,10 @@ impl<'a> Trial<'a> {
         Self { state, instance, plugin: id, divergence, deferred: None }
     }
 
-    fn skip(&mut self, zxid: Zxid) {
-        self.state.skip(zxid);
+    fn skip_to(&mut self, zxid: Zxid) {
+        if zxid > self.state.last_zxid() {
+            self.state.skip(zxid);
+        }
     }
 
     /// Applies an entry and compares its outputs. `recorded`: the instance after the entry in the

@@ -17,8 +17,11 @@ use quorate_tree::{
 };
 use tempfile::TempDir;
 
-use super::*;
-use quorate_node::recipes::recording::{self, Entry};
+use super::{
+    shadow::{Shadow, ShadowError},
+    *,
+};
+use quorate_node::recipes::recording;
 
 /// Applies entries on a single state and records them.
 struct Cluster {
@@ -148,6 +151,29 @@ impl Cluster {
     fn replay(&self, against: &Admitted) -> Report {
         with(&self.record(self.state.digest()), against, "it", &self.host)
             .expect("a sound recording")
+    }
+
+    /// Begins a shadow run of an instance now, and lets `test` use it.
+    fn with_shadow(
+        &mut self,
+        instance: &str,
+        against: &Admitted,
+        test: impl FnOnce(&mut Self, Result<Shadow<'_>, ShadowError>) + Send,
+    ) {
+        let recording = fs::read(self.record(self.state.digest())).expect("it is written");
+        let host = Arc::new(self.host.clone());
+        std::thread::scope(|scope| {
+            let run = || test(self, Shadow::after(&recording, instance, against, host));
+            let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, run);
+            worker.expect("a thread").join().expect("the test passes");
+        });
+    }
+
+    /// Gives a shadow the entries that it doesn't have yet, and returns those that differ.
+    fn feed(&self, shadow: &mut Shadow<'_>) -> Vec<Zxid> {
+        let new = &self.entries[(shadow.next_index() - self.first) as usize..];
+        let compared = new.iter().filter_map(|entry| shadow.compare(entry).expect("it applies"));
+        compared.map(|divergence| divergence.zxid).collect()
     }
 
     /// Parks a call and has another session answer it. Returns both sessions and the zxid of
@@ -357,4 +383,78 @@ fn what_cannot_be_replayed_is_refused() {
     );
     assert!(replay(&file, b"hello", None).is_err(), "no component");
     assert!(matches!(facts(&file.with_extension("gone")), Err(OfflineError::Unusable(_))));
+}
+
+#[test]
+fn a_shadow_compares_only_later_calls_and_counts_the_fuel_of_both_components() {
+    let mut cluster = Cluster::new();
+    cluster.serve();
+    let same = other(&cluster.basic, |_| {});
+
+    cluster.with_shadow("it", &same, |cluster, shadow| {
+        let mut shadow = shadow.expect("it begins");
+        cluster.serve();
+        assert_eq!(cluster.feed(&mut shadow), []);
+        assert_eq!(shadow.calls(), 2);
+
+        let (active, other) = shadow.costs();
+        let park = active.0["call park"];
+        assert!(park.runs == 1 && park.fuel.0 > 0, "{park:?}");
+        assert_eq!(other.0["call park"].fuel, park.fuel);
+
+        shadow.check_digest(&cluster.state.digest().to_string()).expect("it is a true copy");
+        let error = shadow.check_digest(&Digest(1, 2).to_string()).expect_err("another state");
+        assert!(error.to_string().contains("the cluster's version"), "{error}");
+    });
+}
+
+#[test]
+fn a_shadow_reports_each_difference_but_not_its_consequences() {
+    let mut cluster = Cluster::new();
+    let without_park = other(&cluster.basic, |descriptor| {
+        descriptor.methods.retain(|method| method.name != "park")
+    });
+
+    cluster.with_shadow("it", &without_park, |cluster, shadow| {
+        let mut shadow = shadow.expect("it begins");
+        let (_, _, first_free) = cluster.serve();
+        let (_, _, second_free) = cluster.serve();
+
+        // Each `free` follows a `park`, and finds the parked call of the cluster's state.
+        assert_eq!(cluster.feed(&mut shadow), [Zxid(first_free.0 - 1), Zxid(second_free.0 - 1)]);
+    });
+}
+
+#[test]
+fn a_shadow_needs_an_instance_and_a_component_that_accepts_its_state() {
+    let mut cluster = Cluster::new();
+    let newer = other(&cluster.basic, |descriptor| {
+        (descriptor.state_version, descriptor.min_state_version) = (9, 9)
+    });
+
+    for (instance, reason) in [("that", "its instances: it"), ("it", "would refuse to activate")] {
+        cluster.with_shadow(instance, &newer, |_, shadow| {
+            let error = shadow.expect_err("it can't begin").to_string();
+            assert!(error.contains(reason), "{error}");
+        });
+    }
+}
+
+#[test]
+fn a_shadow_migrates_its_own_copy_of_the_state() {
+    let mut cluster = Cluster::new();
+    cluster
+        .apply(Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() });
+    let moving = include_bytes!("../../plugins/host/tests/guests/moving.wasm");
+    let moving = cluster.host.admit(moving).expect("admitted");
+
+    cluster.with_shadow("it", &moving, |cluster, shadow| {
+        let mut shadow = shadow.expect("it begins");
+        let session = cluster.open();
+        cluster.call(session, "echo", b"afterwards");
+        assert_eq!(cluster.feed(&mut shadow), []);
+
+        let (active, other) = shadow.costs();
+        assert!(other.0.contains_key("migrate") && !active.0.contains_key("migrate"), "{other:?}");
+    });
 }

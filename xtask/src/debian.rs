@@ -83,9 +83,13 @@ pub(crate) fn unpack_with_dependencies(
     unpack_by(&install, home, root, packages)
 }
 
-/// Unpacks what this command of apt downloads.
-fn unpack_by(action: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Result<String> {
-    let work = home.join("apt");
+/// Downloads the files of a source package into a folder below `home`, and returns that folder.
+pub(crate) fn download_source(home: &Path, package: &str) -> Result<PathBuf> {
+    download("deb-src", &["source", "--download-only"], &home.join("apt"), &[package])
+}
+
+/// Runs a command of apt in `work`, with the index of this kind. Returns the folder of its files.
+fn download(kind: &str, action: &[&str], work: &Path, packages: &[&str]) -> Result<PathBuf> {
     let lists = work.join("lists");
     let cache = work.join("cache");
     let debs = work.join("debs");
@@ -97,7 +101,7 @@ fn unpack_by(action: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Re
     }
 
     let sources = work.join("sources.list");
-    fs::write(&sources, format!("deb [signed-by={KEYS}] {} {SUITE} main\n", mirror()))?;
+    fs::write(&sources, format!("{kind} [signed-by={KEYS}] {} {SUITE} main\n", mirror()))?;
     let status = work.join("status");
     fs::write(&status, "")?;
 
@@ -129,6 +133,13 @@ fn unpack_by(action: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Re
     let mut download = apt(action);
     download.args(packages);
     step::run(download)?;
+    Ok(debs)
+}
+
+/// Unpacks what this command of apt downloads.
+fn unpack_by(action: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Result<String> {
+    let work = home.join("apt");
+    let debs = download("deb", action, &work, packages)?;
 
     let mut files: Vec<PathBuf> =
         fs::read_dir(&debs)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;

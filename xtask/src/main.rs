@@ -13,11 +13,13 @@ mod debian;
 mod dist;
 mod etcd;
 mod fix;
+mod interpreters;
 mod limits;
 mod packages;
 mod peers;
 mod planner_bench;
 mod plugins;
+mod recipe_bench;
 mod reuse;
 mod runs;
 mod sdk;
@@ -58,6 +60,8 @@ enum Command {
     Tidy,
     /// Builds the committed recipe components from their sources, or compares them byte by byte.
     Plugins(plugins::Args),
+    /// Builds the interpreters for recipes in TypeScript and Python, in `target/share`.
+    Interpreters(interpreters::Args),
     /// Builds the native part of the Swift SDK and writes its Swift sources, for
     /// `swift build --package-path sdk-swift`.
     Swift,
@@ -85,6 +89,8 @@ enum Command {
     /// Compares the partition planner with the assignor of Kafka's group coordinator, and prints
     /// the tables.
     PlannerBench(planner_bench::Args),
+    /// Compares the rate limiter in Rust, TypeScript and Python, and prints the table.
+    RecipeBench(recipe_bench::Args),
 }
 
 fn main() -> ExitCode {
@@ -96,6 +102,7 @@ fn main() -> ExitCode {
         Command::Fix => fix::run(),
         Command::Tidy => tidy::run(),
         Command::Plugins(args) => plugins::run(&args),
+        Command::Interpreters(args) => interpreters::run(&args),
         Command::Swift => sdk::swift::generate(),
         Command::Dist(args) => dist::run(&args),
         Command::Torture(args) => runs::torture(&args),
@@ -106,6 +113,7 @@ fn main() -> ExitCode {
         Command::Compare(args) => peers::compare::run(&args),
         Command::SdkBench(args) => sdk::bench::run(&args),
         Command::PlannerBench(args) => planner_bench::run(&args),
+        Command::RecipeBench(args) => recipe_bench::run(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -14,6 +14,7 @@ mod image;
 mod monitoring;
 mod programs;
 mod running;
+mod script_recipes;
 
 use std::{
     fs,
@@ -42,6 +43,8 @@ pub(crate) fn install_tools() -> Result<()> {
         "the packages are made and tested on Debian or Ubuntu, as root",
     )?;
     base::install()?;
+    script_recipes::NODE.install_tools()?;
+    script_recipes::PYTHON.install_tools()?;
     monitoring::install()?;
     chart::install().map(drop)
 }
@@ -81,11 +84,17 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
 
     // Half of the time is waiting, so two tests run at the same time.
     thread::scope(|scope| {
-        let debian = scope.spawn(|| timed("the Debian package", || debian_package::check(&place)));
+        let debian = scope.spawn(|| {
+            timed("the Debian package", || debian_package::check(&place))?;
+            timed("a recipe with only Node", || script_recipes::NODE.check(&place))
+        });
         let others = timed("the archive", || programs::archive(&place))
             .and_then(|()| timed("the wheel", || programs::wheel(&place)))
             .and_then(|()| timed("the npm package", || programs::npm(&place)))
-            .and_then(|()| timed("the container image", || image::check(&place)));
+            .and_then(|()| timed("the container image", || image::check(&place)))
+            .and_then(|()| {
+                timed("a recipe with only Python", || script_recipes::PYTHON.check(&place))
+            });
         let debian = debian.join().unwrap_or_else(|panic| resume_unwind(panic));
         others.and(debian)
     })?;

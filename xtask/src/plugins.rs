@@ -221,7 +221,7 @@ fn check(files: &BuiltFiles) -> Result<()> {
     )
 }
 
-fn home() -> PathBuf {
+pub(crate) fn home() -> PathBuf {
     step::target().join("tools").join(HOME)
 }
 

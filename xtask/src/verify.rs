@@ -17,7 +17,7 @@ use anyhow::{Context, Result, bail};
 
 pub(crate) use self::{output::run_tests, report::Report};
 use crate::{
-    console, packages, peers, plugins, reuse, sdk,
+    console, interpreters, packages, peers, plugins, reuse, sdk,
     step::{self, Missing, cargo_command},
     tidy, tools,
 };
@@ -36,10 +36,11 @@ pub(crate) const PLAIN: [Step; 5] = [
 ];
 
 /// The steps that `cargo xtask test --all` adds.
-pub(crate) const REMAINING: [Step; 13] = [
+pub(crate) const REMAINING: [Step; 14] = [
     ("deny", |_| deny(&["bans", "licenses", "sources"])),
     ("clippy", |_| clippy()),
     ("plugins", |_| plugins::verify()),
+    ("scripts", interpreters::verify),
     ("zookeeper", rust::zookeeper),
     ("disks", rust::disks),
     ("desktop", sdk::python::verify_desktop),
@@ -59,8 +60,8 @@ const RESULTS_FILE: &str = "QUORATE_TEST_RESULTS";
 /// Arguments of `cargo xtask verify`.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
-    /// Run only these steps: fmt, tidy, tests, python, node, deny, clippy, plugins, zookeeper,
-    /// disks, desktop, frameworks, console, swift, packages, etcd, mutants, docs.
+    /// Run only these steps: fmt, tidy, tests, python, node, deny, clippy, plugins, scripts,
+    /// zookeeper, disks, desktop, frameworks, console, swift, packages, etcd, mutants, docs.
     steps: Vec<String>,
 }
 
@@ -219,7 +220,7 @@ mod tests {
         let error = run(&Args { steps: vec!["test".into()] }).expect_err("no such step");
         assert_eq!(
             error.to_string(),
-            "no step `test`; there are: fmt, tidy, tests, python, node, deny, clippy, plugins, zookeeper, disks, \
+            "no step `test`; there are: fmt, tidy, tests, python, node, deny, clippy, plugins, scripts, zookeeper, disks, \
              desktop, frameworks, console, swift, packages, etcd, mutants, docs"
         );
     }

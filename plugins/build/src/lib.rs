@@ -6,18 +6,23 @@
 //! module is treated as one for the world `recipe`. If the module lacks something or has something
 //! beyond the contract, it is refused with an error that names it.
 //!
+//! [`script`] makes such a module from TypeScript or Python.
+//!
 //! Promises: the same input gives the same output, and the output is valid. Not here: compilers
 //! (`cargo xtask plugins` and `quorate recipe build` run them), and what the host checks before it
 //! accepts a component (`plugins/host`).
 
 mod scaffold;
+pub mod script;
+mod unwind;
 
 use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 use wit_component::{ComponentEncoder, StringEncoding};
 use wit_parser::{Resolve, WorldId};
 
-pub use scaffold::scaffold;
+pub use scaffold::{scaffold, scaffold_script};
+pub use unwind::add_unwinding;
 
 /// The contract, for programs that only have this crate.
 pub const CONTRACT: &str = include_str!("../../wit/recipe.wit");

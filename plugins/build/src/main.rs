@@ -2,7 +2,9 @@
 //!
 //! `cargo xtask plugins` runs it after the compilers; authors use `quorate recipe build`. Every
 //! `NAME.wasm` in FROM becomes `NAME.wasm` in TO, with a line for its SHA-256 on standard output.
-//! Not here: everything else.
+//!
+//! `quorate-recipe-build --unwind FROM TO` completes `longjmp` in one module, for
+//! `cargo xtask interpreters`. Not here: everything else.
 
 use std::{fs, path::PathBuf, process::ExitCode};
 
@@ -20,6 +22,13 @@ fn main() -> ExitCode {
 
 fn run() -> Result<()> {
     let folders: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
+    if let [flag, from, to] = folders.as_slice()
+        && flag.as_os_str() == "--unwind"
+    {
+        let module = fs::read(from).with_context(|| from.display().to_string())?;
+        return Ok(fs::write(to, quorate_recipe_build::add_unwinding(&module)?)?);
+    }
+
     let [from, to] = folders.as_slice() else {
         bail!("expected two folders: that of the modules, and one for the components")
     };

@@ -1,10 +1,14 @@
 //! The files of a new recipe, which `quorate recipe new` writes.
 //!
 //! The project builds and passes its tests without changes and without a network, because it
-//! contains the guest crate. Not here: writing the files. The caller does that, and checks whether
+//! contains the guest crate, or the library and the test bench of its language.
+//!
+//! Not here: writing the files. The caller does that, and checks whether
 //! the folder exists.
 
 use anyhow::{Result, bail};
+
+use crate::script::Language;
 
 /// The files of the template by path. Names of the recipe in them are replaced.
 const TEMPLATE: &[(&str, &str)] = &[
@@ -14,6 +18,32 @@ const TEMPLATE: &[(&str, &str)] = &[
     ("README.md", include_str!("../template/README.md")),
     ("sim.toml", include_str!("../template/sim.toml")),
     ("src/lib.rs", include_str!("../template/src/lib.rs")),
+];
+
+/// The files of a recipe in TypeScript.
+const TYPESCRIPT: &[(&str, &str)] = &[
+    ("package.json", include_str!("../template-ts/package.json.in")),
+    ("tsconfig.json", include_str!("../template-ts/tsconfig.json.in")),
+    (".gitignore", "node_modules/\n*.wasm\n"),
+    ("README.md", include_str!("../template-ts/README.md")),
+    ("sim.toml", include_str!("../template-ts/sim.toml")),
+    ("src/my-recipe.ts", include_str!("../template-ts/src/my-recipe.ts")),
+    ("test/my-recipe.test.mjs", include_str!("../template-ts/test/my-recipe.test.mjs")),
+    ("quorate-recipe/recipe.d.ts", include_str!("../../../sdk-node/types/authoring.d.ts")),
+    ("quorate-recipe/bench.cjs", include_str!("../../../sdk-node/lib/bench.js")),
+    ("quorate-recipe/bench.d.cts", include_str!("../../../sdk-node/types/bench.d.ts")),
+];
+
+/// The files of a recipe in Python.
+const PYTHON: &[(&str, &str)] = &[
+    ("pyproject.toml", include_str!("../template-py/pyproject.toml.in")),
+    (".gitignore", "__pycache__/\n*.wasm\n"),
+    ("README.md", include_str!("../template-py/README.md")),
+    ("sim.toml", include_str!("../template-ts/sim.toml")),
+    ("src/my_recipe.py", include_str!("../template-py/src/my_recipe.py")),
+    ("tests/test_my_recipe.py", include_str!("../template-py/tests/test_my_recipe.py")),
+    ("quorate_recipe/__init__.py", include_str!("../../script/python/quorate_recipe/__init__.py")),
+    ("quorate_recipe/testing.py", include_str!("../../script/python/quorate_recipe/testing.py")),
 ];
 
 macro_rules! guest {
@@ -53,6 +83,23 @@ const GUEST: &[(&str, &str)] = guest![
 /// # Errors
 /// If the name is not 1 to 64 lower-case letters, digits and single `-`, beginning with a letter.
 pub fn scaffold(name: &str) -> Result<Vec<(String, String)>> {
+    let mut files = with_name(TEMPLATE, name)?;
+    files.extend(GUEST.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())));
+    Ok(files)
+}
+
+/// As [`scaffold`], for a recipe in TypeScript or Python.
+///
+/// # Errors
+/// As [`scaffold`].
+pub fn scaffold_script(name: &str, language: Language) -> Result<Vec<(String, String)>> {
+    match language {
+        Language::TypeScript => with_name(TYPESCRIPT, name),
+        Language::Python => with_name(PYTHON, name),
+    }
+}
+
+pub(crate) fn check_name(name: &str) -> Result<()> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let begins = name.starts_with(|c: char| c.is_ascii_lowercase());
     if !begins
@@ -65,6 +112,12 @@ pub fn scaffold(name: &str) -> Result<Vec<(String, String)>> {
             "a recipe's name is 1 to 64 lower-case letters, digits and single `-`, beginning with a letter: `{name}`"
         );
     }
+    Ok(())
+}
+
+/// Returns the files of a template, with this name in their paths and texts.
+fn with_name(template: &[(&str, &str)], name: &str) -> Result<Vec<(String, String)>> {
+    check_name(name)?;
 
     let capitalized = name.split('-').map(|part| part[..1].to_uppercase() + &part[1..]);
     let snake = name.replace('-', "_");
@@ -73,10 +126,7 @@ pub fn scaffold(name: &str) -> Result<Vec<(String, String)>> {
         text.replace("my-recipe", name).replace("my_recipe", &snake).replace("MyRecipe", &camel)
     };
 
-    let own = TEMPLATE.iter().map(|(path, text)| ((*path).to_owned(), named(text)));
-    Ok(own
-        .chain(GUEST.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())))
-        .collect())
+    Ok(template.iter().map(|(path, text)| (named(path), named(text))).collect())
 }
 
 #[cfg(test)]

@@ -100,6 +100,31 @@ pub(crate) fn load_or_compile(
     Ok(component)
 }
 
+/// As [`load_or_compile`], for the core module of an interpreter.
+pub(crate) fn load_or_compile_module(
+    cache: &UserCache,
+    engine: &Engine,
+    bytes: &[u8],
+) -> wasmtime::Result<wasmtime::Module> {
+    let hash = PluginId(Sha256::digest(bytes).into());
+    let name = format!("{hash}-{:016x}{}", engine_hash(engine), user_cache::EXTENSION);
+    let _lock = cache.lock(&name);
+    if let Some(compiled) = cache.load(&name) {
+        // SAFETY: as in `deserialize_verified`; the cache has verified the checksum.
+        #[allow(unsafe_code)]
+        let loaded = unsafe { wasmtime::Module::deserialize(engine, compiled) };
+        if loaded.is_ok() {
+            return loaded;
+        }
+    }
+
+    let module = wasmtime::Module::new(engine, bytes)?;
+    if let Ok(compiled) = module.serialize() {
+        cache.store(&name, &compiled);
+    }
+    Ok(module)
+}
+
 fn deserialize(engine: &Engine, bytes: &[u8]) -> Option<Component> {
     let (sum, compiled) = bytes.split_first_chunk::<32>()?;
     if Sha256::digest(compiled).as_slice() != sum {

@@ -24,6 +24,7 @@ mod engine;
 mod error;
 mod imports;
 mod instances;
+mod loader;
 mod module;
 mod reset;
 mod user_cache;
@@ -50,6 +51,7 @@ use wasmtime::{
 use crate::instances::{Guest, Idle};
 pub use cache::Cache;
 pub use engine::RUNS_MAX;
+pub use loader::Loader;
 pub use module::{Refused, feature_level};
 pub use user_cache::UserCache;
 

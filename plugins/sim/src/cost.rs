@@ -51,23 +51,32 @@ impl fmt::Display for Card {
     }
 }
 
-/// Runs recipes and records their costs.
-pub(crate) struct Meter {
+/// Runs recipes and records the costs of one instance.
+pub struct Meter {
     recipes: Arc<dyn Recipes>,
+    instance: String,
     costs: Mutex<Card>,
 }
 
 impl Meter {
-    pub(crate) fn new(recipes: Arc<dyn Recipes>) -> Self {
-        Self { recipes, costs: Mutex::default() }
+    /// Returns a meter for the instance with this name.
+    pub fn new(recipes: Arc<dyn Recipes>, instance: &str) -> Self {
+        Self { recipes, instance: instance.to_owned(), costs: Mutex::default() }
     }
 
-    pub(crate) fn card(&self) -> Card {
+    /// Returns the costs of all runs so far.
+    pub fn card(&self) -> Card {
         self.costs.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-fn name_of(export: &Export) -> String {
+impl fmt::Debug for Meter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Meter").field("instance", &self.instance).finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn name_of(export: &Export) -> String {
     match export {
         Export::Init => "init".into(),
         Export::Call { method, .. } => format!("call {method}"),
@@ -103,7 +112,9 @@ impl Recipes for Meter {
         let (scope, ran) = self.recipes.run(plugin, component, export, scope);
         let micros = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
 
-        if let Ok(ran) = &ran {
+        if let Ok(ran) = &ran
+            && scope.instance_name() == self.instance
+        {
             let mut card = self.costs.lock().unwrap_or_else(PoisonError::into_inner);
             let cost = card.0.entry(name_of(export)).or_default();
             cost.runs += 1;

@@ -12,15 +12,19 @@
 //! | write a plan | docs/recipes/simulator.md, `plan.rs` |
 //! | know what is checked | `oracle.rs` |
 //! | know what happens to a cluster here | `world.rs` |
+//! | run a recipe step by step, without faults | `bench.rs` |
+//! | know how hooks get a full portion | `portion.rs` |
 //!
 //! Not here: consensus and real listeners (`server/sim` and the server's own tests have them),
 //! threads, and clocks, except for the costs.
 
 #![forbid(unsafe_code)]
 
+mod bench;
 mod cost;
 mod oracle;
 mod plan;
+mod portion;
 mod random;
 mod world;
 
@@ -34,15 +38,18 @@ use quorate_tree::{
     recipe::{Descriptor, Recipes},
 };
 
-pub use cost::{Card, Cost};
+pub use bench::{Bench, BenchError, Called, Usage};
+pub use cost::{Card, Cost, Meter};
 pub use oracle::{Rule, Violation};
 pub use plan::{Action, Ends, Grant, Plan};
+pub use portion::Portions;
 pub use world::Run;
-
-use cost::Meter;
 
 /// The replicated time at which every run begins, in ms.
 const TICK_MS: u64 = 1_000;
+
+/// The time of day at which every run begins, in ms since 1970.
+const WALL_MS: u64 = 1_800_000_000_000;
 
 /// Number of seeds to try for each step towards a smaller failure.
 const SEEDS_TRIED: u64 = 60;
@@ -188,7 +195,7 @@ impl Subject {
             admitted.descriptor.method("invariant").is_some_and(|method| method.read_only);
 
         let mut subject = Self {
-            meter: Meter::new(Arc::clone(&recipes)),
+            meter: Meter::new(Arc::clone(&recipes), &instance),
             instance,
             recipes,
             descriptor: admitted.descriptor.clone(),
@@ -238,7 +245,7 @@ impl Subject {
 
     fn apply(&mut self, body: Body) -> Result<(), SimError> {
         self.index += 1;
-        let stamp = Stamp { wall_ms: 1_800_000_000_000, tick_ms: TICK_MS, seed: self.index };
+        let stamp = Stamp { wall_ms: WALL_MS, tick_ms: TICK_MS, seed: self.index };
         let applied =
             self.base.apply(Zxid(self.index), 1, &Command { stamp, body }, &*self.recipes);
         match applied.origins.into_iter().next() {
@@ -273,6 +280,13 @@ impl Subject {
     /// Runs a scenario. With `trace`, the result contains the log as text.
     pub fn run(&self, scenario: Scenario, trace: bool) -> Run {
         world::World::new(self, scenario, trace).run()
+    }
+
+    /// Ends sessions that have made many calls, so that `on-session-closed` gets full portions.
+    ///
+    /// Errors: a hook has failed, and a smaller portion wouldn't help.
+    pub fn run_full_portions(&self) -> Result<Portions, Violation> {
+        portion::run(self)
     }
 
     /// Returns the costs of all runs so far.

@@ -11,10 +11,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use quorate_model::PluginId;
+use quorate_model::{Code, PluginId};
 use quorate_plugin_host::Host;
 use quorate_recipe_sim::{Plan, Rule, Run, Subject};
-use quorate_tree::recipe::{Done, Export, NodeFault, Ran, Recipes, Scope};
+use quorate_tree::recipe::{Done, Export, HOOK_PORTION, NodeFault, Ran, Recipes, Scope, Stop};
 
 fn host() -> Host {
     static HOST: OnceLock<Host> = OnceLock::new();
@@ -47,6 +47,7 @@ fn hold(folder: &str, seeds: u64) -> Vec<Run> {
     }
     let calls: u64 = runs.iter().map(|run| run.calls).sum();
     assert!(calls > seeds * 10, "{calls} calls in {seeds} runs: hardly anything was tried");
+    subject.run_full_portions().expect("its hooks can handle full portions");
     runs
 }
 
@@ -137,4 +138,62 @@ fn a_bug_of_the_host_is_found() {
     let broken = (1..=100).find_map(|seed| subject.run(subject.scenario(seed), false).violation);
     let violation = broken.expect("a line that a waiter never leaves is found");
     assert!(matches!(violation.rule, Rule::LostWakeup | Rule::Bounded), "{violation}");
+}
+
+/// Stands for a recipe whose `on-session-closed` stops in this way if it gets more than 12 items.
+struct SmallPortions(Stop);
+
+impl Recipes for SmallPortions {
+    fn epochs(&self) -> RangeInclusive<u32> {
+        host().epochs()
+    }
+
+    fn prepare(&self, plugin: PluginId, component: &Arc<[u8]>) {
+        host().prepare(plugin, component);
+    }
+
+    fn forget(&self, _: PluginId) {}
+
+    fn run(
+        &self,
+        id: PluginId,
+        component: &Arc<[u8]>,
+        export: &Export,
+        scope: Scope,
+    ) -> (Scope, Result<Ran, NodeFault>) {
+        match export {
+            Export::SessionClosed { removed, lost, .. } if removed.len() + lost.len() > 12 => {
+                (scope, Ok(Ran { result: Err(self.0.clone()), fuel: 1 }))
+            }
+            _ => host().run(id, component, export, scope),
+        }
+    }
+}
+
+#[test]
+fn hooks_get_a_full_portion() {
+    let portions = subject("recipes/lock").run_full_portions().expect("the lock can handle it");
+    assert_eq!(portions.items, HOOK_PORTION);
+    assert!(portions.fuel > 0, "{portions:?}");
+
+    let portions = subject("recipes/counter").run_full_portions().expect("it has no hook");
+    assert_eq!(portions.items, 0);
+}
+
+#[test]
+fn a_hook_that_fails_only_with_a_large_portion_is_found() {
+    let failure = Stop::Failure(Code::Conflict.into());
+    let subject = subject_on("recipes/lock", Arc::new(SmallPortions(failure)));
+    assert!((1..=20).all(|seed| subject.run(subject.scenario(seed), false).violation.is_none()));
+
+    let violation = subject.run_full_portions().expect_err("the instance would be suspended");
+    assert_eq!(violation.rule, Rule::Own);
+    assert!(violation.what.contains("called `acquire` 32 times"), "{violation}");
+}
+
+#[test]
+fn a_portion_that_the_host_has_to_split_is_reported_but_no_failure() {
+    let subject = subject_on("recipes/lock", Arc::new(SmallPortions(Stop::Fuel)));
+    let portions = subject.run_full_portions().expect("smaller portions succeed");
+    assert!(portions.split_at.is_some_and(|items| (13..=16).contains(&items)), "{portions:?}");
 }

@@ -16,7 +16,7 @@ use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError
 use openraft::{ReadPolicy, ServerState};
 use parking_lot::Mutex;
 use quorate_model::{NodeId, Zxid};
-use quorate_tree::{Command, FEATURE_LEVEL_LATEST, State, View};
+use quorate_tree::{Command, Digest, FEATURE_LEVEL_LATEST, State, View};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ use crate::{
     Consensus, Error, Identity, PAYLOAD_MAX_BYTES, Payload, PeerService, Peers, StoredSnapshot,
     codec,
     log_store::Log,
-    recorded::{RECORD_TRIES, Recorded, entries_of},
+    recorded::{AppliedEntries, RECORD_TRIES, Recorded, entries_of, first_entries_of},
     snapshot_store::{SnapshotFile, Store},
     snapshots::Snapshots,
     state_machine::{ApplyWorker, Published},
@@ -354,24 +354,19 @@ impl Handle {
     /// Errors: `Refused` if nothing was applied yet, or the log is purged faster than it is read;
     /// `Closed`.
     pub async fn recorded(&self) -> Result<Recorded, Error> {
-        let closed = || Error::Closed("while its log was read".into());
         for _ in 0..RECORD_TRIES {
             // Read before the state, so that no snapshot is newer than the state.
             let starts: Vec<Option<StoredSnapshot>> =
                 std::iter::once(None).chain(self.snapshots().into_iter().map(Some)).collect();
 
-            let (sender, receiver) = tokio::sync::oneshot::channel();
-            self.on_state(Box::new(move |state| {
-                let _ = sender.send((state.last_zxid(), state.zxid_base(), state.digest()));
-            }));
-            let (zxid, base, digest) = receiver.await.map_err(|_| closed())?;
-            let Some(last) = zxid.0.checked_sub(base).filter(|last| *last > 0) else {
+            let (zxid, last, digest) = self.last_applied().await?;
+            if last == 0 {
                 return Err(Error::Refused(
                     "nothing was applied yet, so there is nothing to record".into(),
                 ));
-            };
+            }
 
-            let log = self.inner.log.upgrade().ok_or_else(closed)?;
+            let log = self.inner.log.upgrade().ok_or_else(closed_while_reading)?;
             for snapshot in starts {
                 let first = snapshot.as_ref().map_or(0, |snapshot| snapshot.index() + 1);
                 let entries = entries_of(&log.wal, first, last)
@@ -383,6 +378,31 @@ impl Handle {
         }
 
         Err(Error::Refused("the log is purged faster than it can be read; try again".into()))
+    }
+
+    /// Waits until this node has applied the entry `first`, and returns it with some later ones;
+    /// `None` if it is purged already. The caller ends the wait when the node stops.
+    ///
+    /// Errors: `Closed`.
+    pub async fn applied_from(&self, first: u64) -> Result<Option<AppliedEntries>, Error> {
+        let mut applied = self.applied();
+        applied.wait_for(|index| *index >= first).await.map_err(|_| closed_while_reading())?;
+
+        let (_, last, digest) = self.last_applied().await?;
+        let log = self.inner.log.upgrade().ok_or_else(closed_while_reading)?;
+        first_entries_of(&log.wal, first, last, digest)
+            .map_err(|error| Error::Closed(error.to_string()))
+    }
+
+    /// Returns zxid and index of the last applied entry, and the digest after it.
+    async fn last_applied(&self) -> Result<(Zxid, u64, Digest), Error> {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        self.on_state(Box::new(move |state| {
+            let zxid = state.last_zxid();
+            let index = zxid.0.saturating_sub(state.zxid_base());
+            let _ = sender.send((zxid, index, state.digest()));
+        }));
+        receiver.await.map_err(|_| closed_while_reading())
     }
 
     /// Purges the log up to an index, but not beyond what this node has applied and its newest
@@ -434,6 +454,10 @@ impl Handle {
 
 pub(super) fn closed(fatal: Fatal<Types>) -> Error {
     Error::Closed(fatal.to_string())
+}
+
+fn closed_while_reading() -> Error {
+    Error::Closed("while its log was read".into())
 }
 
 pub(super) fn write_error(error: RaftError<Types, ClientWriteError<Types>>) -> Error {

@@ -60,7 +60,7 @@ pub use handle::Handle;
 pub use network::{FIRST_FREE_KIND, Identity, PeerError, Peers};
 pub use offline::{read_state, read_state_before, write_data_dir};
 pub use opening::{OpenError, open, prepare};
-pub use recorded::{Recorded, RecordedEntry};
+pub use recorded::{AppliedEntries, Recorded, RecordedEntry};
 pub use server::{PeerHandler, PeerService};
 pub use snapshot_store::{StoredSnapshot, dump};
 pub use snapshots::DiskNeeds;

@@ -6,6 +6,7 @@
 //! check JSON, exit codes and the effects of commands, but not the output for people.
 
 mod commands;
+mod shadow;
 mod terminal;
 mod values;
 

@@ -3,7 +3,10 @@
 //!
 //! Not here: programs for users. There isn't even an editor.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Result;
 
@@ -26,13 +29,25 @@ pub(crate) fn install() -> Result<PathBuf> {
     debian::install(&home, "a small Debian system", |root| {
         let packages: Vec<&str> = PACKAGES.split_whitespace().collect();
         let installed = debian::unpack(&home, root, &packages)?;
-        // What the package base-passwd does when it is installed.
-        for file in ["passwd", "group"] {
-            fs::copy(
-                root.join(format!("usr/share/base-passwd/{file}.master")),
-                root.join("etc").join(file),
-            )?;
-        }
+        add_users(root)?;
         Ok(installed)
     })
+}
+
+/// Fills `root` with the same system, and with more packages and their dependencies. Returns the
+/// list of packages.
+pub(crate) fn unpack_with(home: &Path, root: &Path, more: &[&str]) -> Result<String> {
+    let packages: Vec<&str> = PACKAGES.split_whitespace().chain(more.iter().copied()).collect();
+    let installed = debian::unpack_with_dependencies(home, root, &packages)?;
+    add_users(root)?;
+    Ok(installed)
+}
+
+/// Does what the package base-passwd does when it is installed.
+fn add_users(root: &Path) -> Result<()> {
+    for file in ["passwd", "group"] {
+        let master = root.join(format!("usr/share/base-passwd/{file}.master"));
+        fs::copy(master, root.join("etc").join(file))?;
+    }
+    Ok(())
 }

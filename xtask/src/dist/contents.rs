@@ -1,8 +1,8 @@
-//! What belongs to the program besides its binary: completions for shells, man pages and the
-//! licence.
+//! What belongs to the program besides its binary: completions for shells, man pages, the
+//! interpreters for script recipes, and the licence.
 //!
-//! The program writes them itself, so it must run on this machine. Not here: the unit and the
-//! configuration, which only some packages have.
+//! The program writes completions and pages itself, so it must run on this machine. Not here: the
+//! unit and the configuration, which only some packages have.
 
 use std::{fs, io::Write, path::Path, process::Command, rc::Rc};
 
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use flate2::{Compression, GzBuilder};
 
 use super::{archive::File, binary::Binary, source};
-use crate::step;
+use crate::{interpreters, step};
 
 /// Files that packages put in different folders.
 pub(super) struct Contents {
@@ -18,10 +18,12 @@ pub(super) struct Contents {
     completions: Vec<(&'static str, Rc<[u8]>)>,
     /// Name of the file, and the compressed page.
     pages: Vec<(String, Rc<[u8]>)>,
+    /// Name of the file, and an interpreter or their licences.
+    interpreters: Vec<(&'static str, Rc<[u8]>)>,
     pub(super) licence: Rc<[u8]>,
 }
 
-/// Has the program write its completions and man pages.
+/// Has the program write its completions and man pages, and builds the interpreters.
 pub(super) fn collect(binary: &Binary, work: &Path) -> Result<Contents> {
     let run = |args: &[&str]| {
         let mut command = Command::new(&binary.path);
@@ -51,12 +53,22 @@ pub(super) fn collect(binary: &Binary, work: &Path) -> Result<Contents> {
     pages.sort();
     ensure!(!pages.is_empty(), "`quorate man` wrote no page");
 
-    Ok(Contents { completions, pages, licence: source("LICENSE")? })
+    let built = interpreters::files().context("the interpreters can't be built")?;
+    let interpreters = built.into_iter().map(|(name, bytes)| (name, bytes.into())).collect();
+    Ok(Contents { completions, pages, interpreters, licence: source("LICENSE")? })
 }
 
 impl Contents {
-    /// Returns completions and man pages below `share`, such as `usr/share`. `zsh` is the folder in
-    /// which the system's zsh looks for them.
+    /// Returns the interpreters below `share`. The program looks for that folder beside its own.
+    pub(super) fn interpreters_below(&self, share: &str) -> Vec<File> {
+        let file = |(name, bytes): &(&str, Rc<[u8]>)| {
+            File::new(format!("{share}/{}/{name}", interpreters::FOLDER), bytes.clone())
+        };
+        self.interpreters.iter().map(file).collect()
+    }
+
+    /// Returns completions, man pages and interpreters below `share`, such as `usr/share`. `zsh` is
+    /// the folder in which the system's zsh looks for completions.
     pub(super) fn below(&self, share: &str, zsh: &str) -> Vec<File> {
         let place = |shell: &str| match shell {
             "bash" => format!("{share}/bash-completion/completions/quorate"),
@@ -69,6 +81,6 @@ impl Contents {
             .pages
             .iter()
             .map(|(name, page)| File::new(format!("{share}/man/man1/{name}"), page.clone()));
-        scripts.chain(pages).collect()
+        scripts.chain(pages).chain(self.interpreters_below(share)).collect()
     }
 }

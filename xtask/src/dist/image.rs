@@ -46,11 +46,12 @@ impl Blobs {
 /// Makes `quorate-VERSION-linux-PROCESSOR.oci.tar`.
 pub(super) fn make(release: &Release) -> Result<()> {
     let processor = Processor::this()?.go;
-    let program = vec![
+    let mut program = vec![
         File::program("usr/bin/quorate", release.binary.bytes.clone()),
         File::new("usr/share/doc/quorate/copyright", release.contents.licence.clone()),
         File::folder(DATA, 0o700, USER),
     ];
+    program.extend(release.contents.interpreters_below("usr/share"));
 
     let mut blobs = Blobs::default();
     let mut layers = Vec::new();

@@ -1,4 +1,4 @@
-//! The npm package with the program for this processor, for `npx`. It contains no JavaScript.
+//! The npm package with the program for this processor, for `npx`. Node runs nothing in it.
 //!
 //! Not here: the package `quorate-server`, which picks one of these (`packaging/release`), and the
 //! Node SDK, which is the package `quorate`.
@@ -30,11 +30,13 @@ pub(super) fn make(release: &Release) -> Result<()> {
         "libc": ["glibc"],
     });
 
-    let files = [
+    let mut files = vec![
         File::new("package/package.json", serde_json::to_vec_pretty(&manifest)?.into()),
         File::new("package/LICENSE", release.contents.licence.clone()),
         File::program("package/bin/quorate", release.binary.bytes.clone()),
     ];
+    files.extend(release.contents.interpreters_below("package/share"));
+
     let packed = gzip(&tar(&files)?, release.effort)?;
     Ok(fs::write(release.folder.join(format!("{name}-{VERSION}.tgz")), packed)?)
 }

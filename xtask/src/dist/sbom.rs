@@ -1,7 +1,7 @@
 //! The list of everything that is linked into the program (SBOM), as CycloneDX in JSON.
 //!
-//! It has the crates that cargo resolves for this platform, with the checksums of `Cargo.lock`. Not
-//! here: crates that only build scripts and tests use, and the libraries of the system.
+//! It has the crates that cargo resolves for this platform, with the checksums of `Cargo.lock`, and
+//! the sources of the interpreters. Not here: crates that only build scripts and tests use, and the libraries of the system.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,10 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::{HOME, VERSION, written_time};
-use crate::step;
+use crate::{
+    interpreters::sources::{MICROPYTHON, Pin, QUICKJS},
+    step,
+};
 
 /// The crate with the program.
 const PROGRAM: &str = "quorate-server";
@@ -26,6 +29,10 @@ pub(super) fn write(file: &Path) -> Result<()> {
     let metadata = serde_json::from_slice(&step::read(step::cargo_command(&args))?)?;
     let lock = fs::read_to_string(step::root().join("Cargo.lock"))?;
     let mut list = components(&metadata, &checksums(&lock)?)?;
+    let components = list["components"].as_array_mut().context("components are a list")?;
+    components.extend([QUICKJS, MICROPYTHON].iter().map(interpreter));
+    components.push(sucrase()?);
+
     list["metadata"] = json!({
         "timestamp": written_time()?,
         "component": {
@@ -38,6 +45,39 @@ pub(super) fn write(file: &Path) -> Result<()> {
         },
     });
     Ok(fs::write(file, serde_json::to_vec_pretty(&list)?)?)
+}
+
+/// Returns the component for the source of an interpreter. Both have the MIT licence.
+fn interpreter(pin: &Pin) -> Value {
+    let reference = format!("pkg:{}/{}@{}", pin.registry, pin.package, pin.version.replace('+', "%2B"));
+    json!({
+        "type": "library",
+        "bom-ref": reference,
+        "name": pin.package,
+        "description": pin.name,
+        "version": pin.version,
+        "purl": reference,
+        "licenses": [{ "expression": "MIT" }],
+        "hashes": [{ "alg": "SHA-256", "content": pin.sha256 }],
+    })
+}
+
+/// Returns the component for the compiler of TypeScript.
+fn sucrase() -> Result<Value> {
+    let lock = fs::read(step::root().join("plugins/script/javascript/tools/package-lock.json"))?;
+    let lock: Value = serde_json::from_slice(&lock)?;
+    let package = &lock["packages"]["node_modules/sucrase"];
+    let version = package["version"].as_str().context("the lock file has no Sucrase")?;
+
+    let reference = format!("pkg:npm/sucrase@{version}");
+    Ok(json!({
+        "type": "library",
+        "bom-ref": reference,
+        "name": "sucrase",
+        "version": version,
+        "purl": reference,
+        "licenses": [{ "expression": package["license"] }],
+    }))
 }
 
 /// Returns the checksums of a `Cargo.lock`, by name and version.

@@ -44,6 +44,8 @@ pub(super) fn make(release: &Release) -> Result<()> {
         File::new(format!("{info}/METADATA"), text(metadata)),
         File::new(format!("{info}/WHEEL"), text(wheel)),
     ];
+    files.extend(release.contents.interpreters_below(&format!("{NAME}-{VERSION}.data/data/share")));
+
     let record = format!("{info}/RECORD");
     let mut lines = String::new();
     for File { path, data, .. } in &files {

@@ -34,6 +34,10 @@ pub(super) fn archive(place: &Place) -> Result<()> {
         "share/bash-completion/completions/quorate",
         "share/fish/vendor_completions.d/quorate.fish",
         "share/man/man1/quorate.1.gz",
+        "share/quorate/interpreters/LICENSES.txt",
+        "share/quorate/interpreters/javascript.wasm",
+        "share/quorate/interpreters/python.wasm",
+        "share/quorate/interpreters/typescript.js",
         "share/zsh/site-functions/_quorate",
     ] {
         let size = folder.join(file).metadata().with_context(|| file.to_owned())?.len();

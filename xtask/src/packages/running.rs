@@ -124,17 +124,26 @@ pub(super) const DEV: [&str; 7] =
 /// Uses `quorate dev`: starts a cluster of one node, writes a value, reads it, and ends the
 /// cluster. `client` runs `quorate` with other arguments.
 pub(super) fn try_dev(log: &Path, dev: Command, client: impl Fn(&[&str]) -> Command) -> Result<()> {
+    with_dev(log, dev, |ready| {
+        try_value(ready["endpoints"][0].as_str().context("it names its address")?, client)?;
+        let http = ready["http"][0].as_str().context("it names its HTTP port")?;
+        monitoring::check_metrics(&page(http, "/metrics")?)
+    })
+}
+
+/// Starts `quorate dev`, calls `using` with what it prints when it is ready, and ends it.
+pub(super) fn with_dev(
+    log: &Path,
+    dev: Command,
+    using: impl FnOnce(&Value) -> Result<()>,
+) -> Result<()> {
     let mut dev = Running::start(dev, log)?;
     let mut line = String::new();
     BufReader::new(dev.child.stdout.take().context("its output is read")?).read_line(&mut line)?;
     let ready: Value = serde_json::from_str(&line)
         .with_context(|| format!("`quorate dev`: {}", dev.messages()))?;
-    let endpoint = ready["endpoints"][0].as_str().context("it names its address")?;
-    try_value(endpoint, client)?;
-    monitoring::check_metrics(&page(
-        ready["http"][0].as_str().context("it names its HTTP port")?,
-        "/metrics",
-    )?)?;
+
+    using(&ready)?;
     drop(dev.child.stdin.take());
     dev.wait()
 }

@@ -29,7 +29,7 @@ fn package() -> PathBuf {
 }
 
 /// The folder with the tools.
-fn tools() -> PathBuf {
+pub(crate) fn tools() -> PathBuf {
     step::target().join("tools").join("node-1")
 }
 
@@ -115,7 +115,7 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
 }
 
 /// Copies the native part from the folder `built` into the package.
-pub(super) fn place_native_part(built: &Path) -> Result<()> {
+pub(crate) fn place_native_part(built: &Path) -> Result<()> {
     // A program that has loaded the old file keeps it.
     let new = package().join(format!("{ADDON}.new"));
     fs::copy(built.join(LIBRARY), &new)?;

@@ -49,7 +49,7 @@ pub(crate) fn require_python() -> Result<()> {
 }
 
 /// A tool that runs in the package's folder. Its caches are in `target/tools`.
-pub(super) fn tool(name: &str, args: &[&str]) -> Command {
+pub(crate) fn tool(name: &str, args: &[&str]) -> Command {
     let mut command = Command::new(tools().join("bin").join(name));
     let caches = tools().join("caches");
     command.args(args).current_dir(package());
@@ -115,7 +115,7 @@ pub(crate) fn verify_desktop(report: &mut Report) -> Result<()> {
 
 /// Puts the native part that [`super::build`] makes into the package, and returns the command that
 /// tests it.
-fn pytest() -> Result<Command> {
+pub(crate) fn pytest() -> Result<Command> {
     install_tools()?;
     let built = super::build()?;
     place_native_part(&built)?;

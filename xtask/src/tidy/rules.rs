@@ -248,7 +248,17 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "quorate-recipe-build",
         internal: &[],
-        external: Some(&["anyhow", "hex", "sha2", "wasmparser", "wit-component", "wit-parser"]),
+        external: Some(&[
+            "anyhow",
+            "hex",
+            "serde",
+            "serde_json",
+            "sha2",
+            "wasm-encoder",
+            "wasmparser",
+            "wit-component",
+            "wit-parser",
+        ]),
         never: &["wasmtime", "tokio"],
     },
     recipe("quorate-recipe-barrier"),

@@ -15,7 +15,7 @@ impl<'a> World<'a> {
 
     pub(super) fn commit(&mut self, body: Body) {
         let stamp = Stamp {
-            wall_ms: 1_800_000_000_000 + self.now,
+            wall_ms: crate::WALL_MS + self.now,
             tick_ms: self.subject.tick_ms + self.now,
             seed: self.random.next(),
         };

@@ -1,7 +1,8 @@
 //! The commands of `recipe` for authors: create, build, check, inspect, test and simulate a recipe.
 //!
-//! They work on files and need no cluster. `build` and `test` run the cargo on the search path, in
-//! the recipe's folder. `check`, `inspect` and `sim` use the same host and state machine as nodes.
+//! They work on files and need no cluster. For Rust, `build` and `test` run the cargo on the search
+//! path, in the recipe's folder; `script.rs` has the other languages. `check`, `inspect` and `sim`
+//! use the same host and state machine as nodes.
 //! Not here: installing a component (`recipe install`).
 
 use std::{
@@ -10,7 +11,6 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::Arc,
-    time::Instant,
 };
 
 use clap::Subcommand;
@@ -18,9 +18,16 @@ use quorate_cli::{
     Globals,
     exit::{Failure, Outcome},
 };
-use quorate_plugin_host::{Admitted, Host};
-use quorate_recipe_sim::{Card, Faults, Plan, Run, Scenario, Subject};
+use quorate_plugin_host::{Admitted, Host, Log};
+use quorate_recipe_build::script::{Language, Manifest, stubs};
 use serde_json::{Value, json};
+
+pub use super::simulate::SimArgs;
+use super::{
+    bench,
+    script::{self, Project},
+    simulate::{SEEDS_DEFAULT, sim},
+};
 
 /// The compilation target of recipes.
 const TARGET: &str = "wasm32-unknown-unknown";
@@ -31,21 +38,18 @@ const LINKER: &str = "CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER";
 /// Components above this size get a warning, in bytes. The standard recipes have about half of it.
 const LARGE_BYTES: usize = 256 * 1024;
 
-/// Number of runs for reducing a failure to a smaller one.
-const SHRINK_RUNS: u32 = 1_000;
-
-/// Default number of seeds.
-const SEEDS_DEFAULT: u64 = 100;
-
 /// Commands for authors of recipes.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Commands {
     /// Create a folder with a new recipe, which builds and passes its tests.
     ///
-    /// Example: quorate recipe new my-recipe
+    /// Example: quorate recipe new my-recipe --lang ts
     New {
         /// Name of the recipe: lower-case letters, digits and -.
         name: String,
+        /// The language.
+        #[arg(long, value_enum, default_value = "rust")]
+        lang: Lang,
     },
     /// Compile a recipe to its component, NAME.wasm in its folder.
     ///
@@ -84,46 +88,47 @@ pub enum Commands {
     ///
     /// Example: quorate recipe sim --seeds 10000
     Sim(SimArgs),
+    /// Print a typed client class for a recipe that was written in TypeScript or Python.
+    ///
+    /// TypeScript programs need none: they use client.recipe<typeof myRecipe>("my-recipe").
+    ///
+    /// Example: quorate recipe stubs --lang py > my_recipe_client.py
+    Stubs {
+        /// The component; by default that of the recipe in this folder.
+        file: Option<PathBuf>,
+        /// The language of the client.
+        #[arg(long, value_enum)]
+        lang: ClientLang,
+    },
+    /// Run recipes for the test benches of Node and Python, which start this command themselves.
+    ///
+    /// It answers each line of JSON on standard input with one line on standard output.
+    ///
+    /// Example: quorate recipe bench < requests.jsonl
+    Bench,
 }
 
-/// Arguments of `recipe sim`.
-#[derive(Clone, Debug, clap::Args)]
-pub struct SimArgs {
-    /// The recipe's folder.
-    #[arg(default_value = ".")]
-    folder: PathBuf,
-    /// The component; by default the one in the folder.
-    #[arg(long, value_name = "FILE")]
-    component: Option<PathBuf>,
-    /// Number of seeds.
-    #[arg(long, value_name = "N", default_value_t = SEEDS_DEFAULT)]
-    seeds: u64,
-    /// The first seed.
-    #[arg(long, value_name = "SEED", default_value_t = 1)]
-    first: u64,
-    /// Run only this seed, and print its log.
-    #[arg(long, conflicts_with_all = ["seeds", "first"])]
-    seed: Option<u64>,
-    /// With --seed: number of clients.
-    #[arg(
-        long,
-        value_name = "N",
-        requires = "seed",
-        value_parser = clap::value_parser!(u32).range(1..=64)
-    )]
-    clients: Option<u32>,
-    /// With --seed: number of calls to begin.
-    #[arg(
-        long,
-        value_name = "N",
-        requires = "seed",
-        value_parser = clap::value_parser!(u32).range(..=10_000)
-    )]
-    steps: Option<u32>,
-    /// With --seed: leave out these failures: leaders, connections, clients, pauses, cancels,
-    /// nodes, lags, snapshots.
-    #[arg(long, value_name = "FAULTS", requires = "seed", value_delimiter = ',')]
-    without: Vec<String>,
+/// The language of a generated client.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum ClientLang {
+    /// Python
+    #[value(alias = "python")]
+    Py,
+    /// Swift
+    Swift,
+}
+
+/// The language of a new recipe.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum Lang {
+    /// Rust
+    Rust,
+    /// TypeScript
+    #[value(alias = "typescript")]
+    Ts,
+    /// A subset of Python
+    #[value(alias = "python")]
+    Py,
 }
 
 /// Runs a command for authors.
@@ -132,7 +137,7 @@ pub struct SimArgs {
 /// refused, or a seed fails.
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
-        Commands::New { name } => new(globals, &name),
+        Commands::New { name, lang } => new(globals, &name, lang),
         Commands::Build { folder } => build(globals, &folder).map(drop),
         Commands::Check { file } => {
             check(globals, &file.map_or_else(|| component_of(Path::new(".")), Ok)?)
@@ -142,12 +147,20 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Test { folder } => test(globals, &folder),
         Commands::Sim(args) => sim(globals, &args),
+        Commands::Stubs { file, lang } => {
+            print_stubs(globals, &file.map_or_else(|| component_of(Path::new(".")), Ok)?, lang)
+        }
+        Commands::Bench => bench::run(),
     }
 }
 
-fn new(globals: &Globals, name: &str) -> Outcome {
-    let files =
-        quorate_recipe_build::scaffold(name).map_err(|why| Failure::usage(why.to_string()))?;
+fn new(globals: &Globals, name: &str, lang: Lang) -> Outcome {
+    let files = match lang {
+        Lang::Rust => quorate_recipe_build::scaffold(name),
+        Lang::Ts => quorate_recipe_build::scaffold_script(name, Language::TypeScript),
+        Lang::Py => quorate_recipe_build::scaffold_script(name, Language::Python),
+    };
+    let files = files.map_err(|why| Failure::usage(why.to_string()))?;
     let folder = Path::new(name);
     if folder.exists() {
         return Err(Failure::usage(format!(
@@ -185,7 +198,11 @@ fn package_of(folder: &Path) -> Outcome<String> {
 }
 
 /// Returns the path of the component for the recipe in a folder. It may not exist yet.
-fn component_of(folder: &Path) -> Outcome<PathBuf> {
+pub(super) fn component_of(folder: &Path) -> Outcome<PathBuf> {
+    if let Some(project) = Project::find(folder)? {
+        return Ok(project.component());
+    }
+
     // Packages in this repository have a prefix that their components don't have.
     let package = package_of(folder)?;
     let short = package.strip_prefix("quorate-recipe-").unwrap_or(&package);
@@ -226,6 +243,27 @@ fn set_linker(build: &mut Command, folder: &Path) {
 
 fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
     let component = component_of(folder)?;
+    let bytes = compile(folder)?;
+
+    fs::write(&component, &bytes)?;
+    globals.output().show(&json!({
+        "component": component.display().to_string(),
+        "bytes": bytes.len(),
+        "sha256": quorate_recipe_build::sha256(&bytes),
+    }))?;
+    Ok(component)
+}
+
+/// Returns the component of the recipe in a folder, whatever its language is.
+pub(super) fn compile(folder: &Path) -> Outcome<Vec<u8>> {
+    match Project::find(folder)? {
+        Some(project) => project.build(),
+        None => package_of(folder).and_then(|_| compile_rust(folder)),
+    }
+}
+
+/// Returns the component of a recipe in Rust.
+fn compile_rust(folder: &Path) -> Outcome<Vec<u8>> {
     if libraries(folder, &["--target", TARGET]).is_none() {
         return Err(Failure::failed(format!(
             "the compiler cannot build for {TARGET}: get the target with `rustup target add \
@@ -264,15 +302,8 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
         )
     })?;
 
-    let bytes = quorate_recipe_build::component(&fs::read(&module)?)
-        .map_err(|why| Failure::failed(format!("{why:#}")))?;
-    fs::write(&component, &bytes)?;
-    globals.output().show(&json!({
-        "component": component.display().to_string(),
-        "bytes": bytes.len(),
-        "sha256": quorate_recipe_build::sha256(&bytes),
-    }))?;
-    Ok(component)
+    quorate_recipe_build::component(&fs::read(&module)?)
+        .map_err(|why| Failure::failed(format!("{why:#}")))
 }
 
 pub(super) fn read(file: &Path) -> Outcome<Vec<u8>> {
@@ -284,9 +315,21 @@ pub(super) fn read(file: &Path) -> Outcome<Vec<u8>> {
     })
 }
 
+/// Returns a host that drops the log of recipes, and keeps compiled components in the user's cache.
+pub(super) fn host() -> Outcome<Host> {
+    host_with_log(Arc::new(|_, _, _| {}))
+}
+
+pub(super) fn host_with_log(log: Arc<Log>) -> Outcome<Host> {
+    Host::with_user_cache(log, script::user_cache())
+        .map_err(|fault| Failure::failed(fault.to_string()))
+}
+
 pub(super) fn admit(bytes: &[u8]) -> Outcome<Admitted> {
-    let host =
-        Host::new(Arc::new(|_, _, _| {})).map_err(|fault| Failure::failed(fault.to_string()))?;
+    admit_on(&host()?, bytes)
+}
+
+pub(super) fn admit_on(host: &Host, bytes: &[u8]) -> Outcome<Admitted> {
     host.admit(bytes)
         .map_err(|refused| Failure::failed(format!("a node would refuse it: {refused}")))
 }
@@ -357,11 +400,36 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
     Ok(())
 }
 
-fn check(globals: &Globals, file: &Path) -> Outcome {
-    let bytes = read(file)?;
-    let admitted = admit(&bytes)?;
+fn print_stubs(globals: &Globals, file: &Path, lang: ClientLang) -> Outcome {
+    let manifest = Manifest::of(&read(file)?).ok_or_else(|| {
+        Failure::usage(format!(
+            "{} declares no arguments; only a component that was built from TypeScript or Python \
+             does",
+            file.display()
+        ))
+    })?;
 
-    let mut warnings: Vec<String> = Vec::new();
+    let source = match lang {
+        ClientLang::Py => stubs::python(&manifest),
+        ClientLang::Swift => stubs::swift(&manifest),
+    };
+    let source = source.map_err(|why| Failure::failed(format!("{why:#}")))?;
+
+    let output = globals.output();
+    if output.is_json() {
+        return output.show(&json!({ "source": source }));
+    }
+    output.raw(source.as_bytes())
+}
+
+/// Returns warnings about the size and the floats of a component. Those of a script are its
+/// interpreter's, which the author can't change.
+fn code_warnings(bytes: &[u8]) -> Outcome<Vec<String>> {
+    let mut warnings = Vec::new();
+    if Manifest::of(bytes).is_some() {
+        return Ok(warnings);
+    }
+
     if bytes.len() > LARGE_BYTES {
         warnings.push(format!(
             "it is large: {} bytes, and every node keeps and compiles it; `opt-level = \"s\"` and \
@@ -369,7 +437,7 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
             bytes.len()
         ));
     }
-    let floats = quorate_recipe_build::float_functions(&bytes)
+    let floats = quorate_recipe_build::float_functions(bytes)
         .map_err(|why| Failure::failed(format!("{why:#}")))?;
     if floats > 0 {
         warnings.push(format!(
@@ -377,6 +445,13 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
              they round"
         ));
     }
+    Ok(warnings)
+}
+
+fn check(globals: &Globals, file: &Path) -> Outcome {
+    let bytes = read(file)?;
+    let admitted = admit(&bytes)?;
+    let mut warnings = code_warnings(&bytes)?;
 
     let descriptor = &admitted.descriptor;
     for requirement in &descriptor.wants {
@@ -418,14 +493,23 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
 }
 
 fn test(globals: &Globals, folder: &Path) -> Outcome {
-    let package = package_of(folder)?;
-    let mut tests = cargo(folder);
-    tests.args(["test"]);
+    let project = Project::find(folder)?;
+    let (package, mut tests) = match &project {
+        Some(project) => (project.name(), project.test_command()?),
+        None => {
+            let mut tests = cargo(folder);
+            tests.arg("test");
+            (package_of(folder)?, tests)
+        }
+    };
     if globals.output().is_json() {
         // Standard output is only for the result, which programs may read.
         tests.stdout(std::io::stderr());
     }
-    let status = tests.status().map_err(|error| no_cargo(&error))?;
+    let status = tests.status().map_err(|error| match &project {
+        Some(project) => project.missing_runner(&error),
+        None => no_cargo(&error),
+    })?;
     if !status.success() {
         return Err(Failure::failed("the recipe's own tests fail"));
     }
@@ -439,121 +523,11 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
         return Ok(());
     }
 
-    sim(
-        globals,
-        &SimArgs {
-            folder: folder.to_owned(),
-            component: Some(component.clone()),
-            seeds: SEEDS_DEFAULT,
-            first: 1,
-            seed: None,
-            clients: None,
-            steps: None,
-            without: Vec::new(),
-        },
-    )?;
+    sim(globals, &SimArgs::with_defaults(folder, &component))?;
     globals.output().remark(&format!(
         "{package}: its tests pass, a node accepts it, and {SEEDS_DEFAULT} simulated seeds hold; \
          next: `quorate recipe sim --seeds 10000`, then `quorate recipe install {}`",
         component.display()
     ));
     Ok(())
-}
-
-fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
-    let path = args.folder.join("sim.toml");
-    let text = fs::read_to_string(&path).map_err(|error| {
-        Failure::usage(format!(
-            "{}: {error}; it says what is simulated, see docs/recipes/simulator.md",
-            path.display()
-        ))
-    })?;
-
-    let wrong = |error: quorate_recipe_sim::SimError| Failure::failed(error.to_string());
-    let plan = Plan::parse(&text).map_err(wrong)?;
-    let file = args.component.clone().map_or_else(|| component_of(&args.folder), Ok)?;
-    let subject = Subject::new(&read(&file)?, plan).map_err(wrong)?;
-
-    if let Some(seed) = args.seed {
-        return simulate_one(globals, &subject, args, seed);
-    }
-
-    let since = Instant::now();
-    let mut calls = 0;
-    let mut entries = 0;
-    for seed in args.first..args.first.saturating_add(args.seeds) {
-        let run = subject.run(subject.scenario(seed), false);
-        calls += run.calls;
-        entries += run.entries;
-        if run.violation.is_some() {
-            globals.output().remark(&format!("seed {seed} fails; reducing it to a small one ..."));
-            let small = subject.shrink(subject.scenario(seed), SHRINK_RUNS);
-            return failed(globals, &args.folder, small, &subject.run(small, true));
-        }
-    }
-
-    let output = globals.output();
-    let seconds = since.elapsed().as_secs_f64();
-    if output.is_json() {
-        let cost = costs(&subject.card());
-        return output
-            .show(&json!({"seeds": args.seeds, "calls": calls, "entries": entries, "cost": cost}));
-    }
-    output.line(&format!(
-        "{} seeds hold: {calls} calls, {entries} entries, {seconds:.1} s",
-        args.seeds
-    ))?;
-    output.line(subject.card().to_string().trim_end())
-}
-
-fn simulate_one(globals: &Globals, subject: &Subject, args: &SimArgs, seed: u64) -> Outcome {
-    let mut scenario = subject.scenario(seed);
-    scenario.clients = args.clients.unwrap_or(scenario.clients);
-    scenario.steps = args.steps.unwrap_or(scenario.steps);
-    for name in &args.without {
-        let known =
-            || Failure::usage(format!("no fault {name:?}; there are {}", Faults::NAMES.join(", ")));
-        *scenario.faults.by_name(name).ok_or_else(known)? = false;
-    }
-
-    let run = subject.run(scenario, true);
-    if run.violation.is_some() {
-        return failed(globals, &args.folder, scenario, &run);
-    }
-
-    let output = globals.output();
-    if output.is_json() {
-        let cost = costs(&subject.card());
-        return output
-            .show(&json!({"digest": run.digest.to_string(), "log": run.trace, "cost": cost}));
-    }
-    run.trace.iter().try_for_each(|line| output.line(line))?;
-    output.line(&format!("holds; digest {}", run.digest))?;
-    output.line(subject.card().to_string().trim_end())
-}
-
-fn costs(card: &Card) -> Value {
-    let row = |(export, cost): (&String, &quorate_recipe_sim::Cost)| {
-        let pair = |(sum, most): (u64, u64)| json!({"mean": sum / cost.runs.max(1), "most": most});
-        json!({
-            "export": export,
-            "runs": cost.runs,
-            "fuel": pair(cost.fuel),
-            "host_calls": pair(cost.host_calls),
-            "micros": pair(cost.micros),
-        })
-    };
-    card.0.iter().map(row).collect()
-}
-
-fn failed(globals: &Globals, folder: &Path, scenario: Scenario, run: &Run) -> Outcome {
-    let output = globals.output();
-    let what = run.violation.as_ref().map_or_else(String::new, ToString::to_string);
-    let repeat = format!("quorate recipe sim {} {scenario}", folder.display());
-    if output.is_json() {
-        output.show(&json!({"violation": what, "log": run.trace, "repeat_with": repeat}))?;
-    } else {
-        run.trace.iter().try_for_each(|line| output.line(line))?;
-    }
-    Err(Failure::failed(format!("{what}; again: {repeat}")))
 }

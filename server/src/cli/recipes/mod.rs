@@ -4,9 +4,13 @@
 //! exported here, too.
 
 pub mod author;
+mod bench;
 pub mod recipe;
 pub mod replay;
+mod script;
+pub mod shadow;
 pub mod sign;
+mod simulate;
 
 pub use quorate_cli::recipes::{
     Instance, Session, barrier, call, counter, elect, group, keeper, lock, queue, semaphore,

@@ -60,6 +60,15 @@ pub enum Commands {
         #[arg(long, value_name = "NAME")]
         instance: Option<String>,
     },
+    /// Run another component beside the active one on the cluster's live calls, and show
+    /// differences in their answers and fuel.
+    ///
+    /// Both run in this process, on a copy of the cluster's data, so the cluster isn't changed. It
+    /// ends with Ctrl-C, --duration or --calls. Exit code 0: all results were the same; 1: a result
+    /// differed.
+    ///
+    /// Example: quorate recipe shadow my-recipe my-recipe.wasm --duration 10m
+    Shadow(super::shadow::ShadowArgs),
 }
 
 /// Runs a command for recordings.
@@ -72,6 +81,7 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Replay { log, against, instance } => {
             replay(globals, &log, &against, instance.as_deref())
         }
+        Commands::Shadow(args) => super::shadow::run(globals, &args),
     }
 }
 
@@ -122,7 +132,8 @@ fn replay(globals: &Globals, log: &Path, against: &Path, instance: Option<&str>)
         output.show(&json)?;
         if let Some(divergence) = divergence {
             output.line("")?;
-            lines(divergence).iter().try_for_each(|line| output.record(line))?;
+            let lines = lines(divergence, "first entry that differs", ["recorded", "against"]);
+            lines.iter().try_for_each(|line| output.record(line))?;
         }
     }
 
@@ -199,7 +210,7 @@ fn to_json(output: &VisibleOutput) -> Value {
     }
 }
 
-fn diverged(divergence: &Divergence) -> Value {
+pub(super) fn diverged(divergence: &Divergence) -> Value {
     let Divergence { zxid, what, session, call, recorded, against } = divergence;
     json!({
         "zxid": id(zxid.0),
@@ -212,16 +223,17 @@ fn diverged(divergence: &Divergence) -> Value {
     })
 }
 
-/// Returns the difference as text lines for people.
-fn lines(divergence: &Divergence) -> Vec<String> {
+/// Returns the difference as text lines for people: the entry after `title`, and the outputs of the
+/// two runs after their `names`.
+pub(super) fn lines(divergence: &Divergence, title: &str, names: [&str; 2]) -> Vec<String> {
     let Divergence { zxid, what, session, call, recorded, against } = divergence;
     let by = session.map(|session| format!(" of session {session}")).unwrap_or_default();
     let call = call
         .as_ref()
         .map(|(method, args)| format!(": {method} {}", value(args)))
         .unwrap_or_default();
-    let mut lines = vec![format!("first entry that differs: {zxid}, {what}{by}{call}")];
-    for (who, all) in [("recorded", recorded), ("against", against)] {
+    let mut lines = vec![format!("{title}: {zxid}, {what}{by}{call}")];
+    for (who, all) in names.into_iter().zip([recorded, against]) {
         lines.extend(all.iter().map(|output| format!("  {who:<9} {}", to_json(output))));
         if all.is_empty() {
             lines.push(format!("  {who:<9} no such output"));

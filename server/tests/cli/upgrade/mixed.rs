@@ -25,7 +25,7 @@ const COMMANDS: &str = include_str!("commands.txt");
 const FOLLOWERS: [&str; 3] = ["watch /", "elect observe e", "group observe g"];
 
 /// Commands that don't talk to a running cluster.
-const LOCAL: [&str; 31] = [
+const LOCAL: [&str; 33] = [
     "cert ca",
     "cert client",
     "cert node",
@@ -44,6 +44,7 @@ const LOCAL: [&str; 31] = [
     "monitoring dashboard",
     "options",
     "part simulate",
+    "recipe bench",
     "recipe build",
     "recipe check",
     "recipe inspect",
@@ -52,6 +53,7 @@ const LOCAL: [&str; 31] = [
     "recipe replay",
     "recipe sign",
     "recipe sim",
+    "recipe stubs",
     "recipe test",
     "recover",
     "serve",
@@ -122,6 +124,14 @@ async fn no_command_stops_nodes_of_05db317() -> Result<()> {
 
     let check = String::from_utf8(run(&cluster, dir.path(), "check")?.stdout)?;
     ensure!(check.contains("finish the upgrade"), "{check}");
+
+    // Only an upgraded node sends its log, but the others may be old.
+    let shadow = "recipe shadow lock basic.wasm --duration 1ms";
+    let mut at_old_node = Command::new(NEW);
+    at_old_node.args(["--endpoints", &cluster.endpoint(1)]).args(shadow.split(' '));
+    let refused = String::from_utf8(at_old_node.current_dir(dir.path()).output()?.stderr)?;
+    ensure!(refused.contains("this node's version has no shadow runs"), "{refused}");
+    succeed(&cluster, dir.path(), shadow).await?;
     Ok(())
 }
 

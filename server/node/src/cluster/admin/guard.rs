@@ -39,6 +39,7 @@ const OPEN_CALLS: &[&str] = &[
 const NEEDS: &[(&str, Permission)] = &[
     ("/quorate.v1.Cluster/SaveSnapshot", Permission::Backup),
     ("/quorate.v1.Cluster/Record", Permission::Backup),
+    ("/quorate.v1.Cluster/FollowLog", Permission::Backup),
     ("/quorate.v1.Cluster/ListSessions", Permission::Sessions),
     ("/quorate.v1.Cluster/CloseSession", Permission::Sessions),
     ("/quorate.v1.Cluster/Init", Permission::Members),
@@ -58,8 +59,12 @@ const NEEDS: &[(&str, Permission)] = &[
 /// Calls with a permission whose response is a stream. It ends when the client loses that
 /// permission. A single response is always sent, because the call itself may have removed the
 /// permission.
-const STREAMS: &[&str] =
-    &["/quorate.v1.Cluster/SaveSnapshot", "/quorate.v1.Cluster/Record", "/quorate.v1.Access/Audit"];
+const STREAMS: &[&str] = &[
+    "/quorate.v1.Cluster/SaveSnapshot",
+    "/quorate.v1.Cluster/Record",
+    "/quorate.v1.Cluster/FollowLog",
+    "/quorate.v1.Access/Audit",
+];
 
 fn matches(path: &str, call: &str) -> bool {
     if call.ends_with('/') { path.starts_with(call) } else { path == call }

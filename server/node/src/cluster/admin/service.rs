@@ -332,6 +332,7 @@ type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl v1::cluster_server::Cluster for ClientServices {
+    type FollowLogStream = Pin<Box<dyn Stream<Item = Result<v1::LogBatch, Status>> + Send>>;
     type RecordStream = Pin<Box<dyn Stream<Item = Result<v1::RecordingChunk, Status>> + Send>>;
     type SaveSnapshotStream = Pin<Box<dyn Stream<Item = Result<v1::SnapshotChunk, Status>> + Send>>;
 
@@ -445,6 +446,14 @@ impl v1::cluster_server::Cluster for ClientServices {
         let active = self.active()?;
         let chunks = super::recorder::record(&self.context, &active).await.map_err(status)?;
         Ok(Response::new(Box::pin(chunks)))
+    }
+
+    async fn follow_log(
+        &self,
+        request: Request<v1::FollowLogRequest>,
+    ) -> Answer<Self::FollowLogStream> {
+        let batches = super::log_stream::follow(&self.context, self.active()?, request.get_ref());
+        Ok(Response::new(Box::pin(batches.map_err(status)?)))
     }
 
     async fn debug(&self, _: Request<v1::DebugRequest>) -> Answer<v1::DebugReply> {

@@ -1,0 +1,45 @@
+// Converts one file of a recipe to the body of a CommonJS module, for `quorate recipe build`.
+//
+// It runs in QuickJS, so authors need no tool. Every line keeps its number, so stacks need no
+// source map. Not here: checking types (`tsc` does that), and finding the imported files.
+import { transform } from 'sucrase'
+
+const TYPESCRIPT = /\.[cm]?ts$/
+const MODULE_SYNTAX = /(^|[;}\n])\s*(import|export)[\s{*'"]/
+const REQUIRE = /\brequire\(\s*(['"])([^'"\n]+)\1\s*\)/g
+const NAMESPACE = /^[ \t]*(export[ \t]+)?namespace[ \t]+[\w$.]+\s*\{/m
+
+/** Sucrase would silently drop a namespace with all its values. */
+function refuseNamespace(source) {
+  const found = NAMESPACE.exec(source)
+  if (!found) return
+
+  const error = new SyntaxError('a namespace is not supported; use a file, or `declare` it')
+  error.loc = { line: source.slice(0, found.index).split('\n').length }
+  throw error
+}
+
+function toCommonJs(path, source) {
+  if (path.endsWith('.json')) return `module.exports = (${source}\n)`
+
+  const isTypeScript = TYPESCRIPT.test(path)
+  if (!isTypeScript && !MODULE_SYNTAX.test(source)) return source
+  if (isTypeScript) refuseNamespace(source)
+
+  const transforms = isTypeScript ? ['typescript', 'imports'] : ['imports']
+  return transform(source, { transforms, disableESTransforms: true }).code
+}
+
+globalThis.__quorate.transform = (path, source) => {
+  let code
+  try {
+    code = toCommonJs(path, source.replace(/^#!/, '//'))
+  } catch (error) {
+    const place = error.loc ? `${path}:${error.loc.line}` : path
+    throw `${error.name}: ${error.message.replace(/ \(\d+:\d+\)$/, '')}\n    at ${place}`
+  }
+
+  // A match in a comment does no harm: a file that isn't found is an error only if it is loaded.
+  const imports = Array.from(code.matchAll(REQUIRE), (match) => match[2])
+  return JSON.stringify({ code, imports })
+}

@@ -1,0 +1,3 @@
+"""MicroPython never evaluates annotations, so importing this feature changes nothing."""
+
+annotations = True
