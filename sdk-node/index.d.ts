@@ -9,12 +9,14 @@ import type { Admin } from './types/admin'
 import type { Assignment } from './types/assignment'
 import type { Flags, FlagsOptions } from './types/flags'
 import type * as recipes from './types/recipes'
+import type { Settings, SettingsOptions } from './types/settings'
 import type { Holder, Json, Lease, LockLease, Stream, Waiting } from './types/leases'
 import type { RecipeClient, UntypedRecipe } from './types/typed'
 
 export type * from './types/admin'
 export type * from './types/assignment'
 export type * from './types/flags'
+export type * from './types/settings'
 export * from './types/errors'
 export type * from './types/leases'
 export type * from './types/recipes'
@@ -264,6 +266,9 @@ export class Client implements AsyncDisposable {
   traced(traceparent: string): Client
   /** Opens the feature flags and settings in `/flags/<name>`. Returns at once, also without a network. */
   flags(name: string, options?: FlagsOptions): Promise<Flags>
+
+  /** Opens the settings of this app's user. Doesn't wait for the cluster. */
+  settings(app: string, options?: SettingsOptions): Promise<Settings>
 
   get(path: string, options?: ReadOptions): Promise<Znode>
   /** Returns the stat, or null if there is no such znode. */

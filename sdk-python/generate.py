@@ -16,7 +16,7 @@ from typing import Any
 
 PACKAGE = Path(__file__).parent / "python" / "quorate"
 
-GENERATED = ("__init__", "admin", "assignment", "client", "flags", "leases", "recipes", "streams")
+GENERATED = ("__init__", "admin", "assignment", "client", "flags", "leases", "recipes", "settings", "streams")
 """The modules that exist for asyncio and for threads. ``_run`` and ``_service`` are written twice by hand."""
 
 WORDS = (

@@ -13,6 +13,19 @@ jobs:
       - uses: actions/checkout@v4
       - uses: dtolnay/rust-toolchain@1.95.0
       - run: cargo xtask advisories
+  apple:
+    runs-on: macos-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - run: QUORATE_SDK_PROFILE=dev cargo xtask swift
+      - run: sh sdk-swift/scripts/xcframework.sh
+      # A program, so that the native part is linked.
+      - run: xcodebuild build -scheme example-notes -destination 'generic/platform=iOS Simulator' ARCHS=arm64
+        working-directory: sdk-swift
+      - run: xcodebuild build -scheme QuorateOpenFeature -destination 'generic/platform=iOS Simulator' ARCHS=arm64
+        working-directory: sdk-swift/OpenFeature
   test:
     runs-on: ubuntu-latest
     # Root on Debian, with the permissions to mount and to trace: Swift, Chromium and the packages run with chroot.

@@ -6,6 +6,7 @@ const { Bodies, leaseName } = require('./bodies')
 const { finish, queue, unwrap } = require('./calls')
 const check = require('./check')
 const { Flags } = require('./flags')
+const { Settings } = require('./settings')
 const { toResult } = require('./json')
 const { asyncDispose } = require('./lease')
 const { LockLease } = require('./leases')
@@ -90,6 +91,11 @@ class Client {
   /** Opens the feature flags and settings in `/flags/<name>`. Returns at once, also without a network. */
   async flags(name, options) {
     return Flags.open(this.#native, name, options)
+  }
+
+  /** Opens the settings of this app's user. Doesn't wait for the cluster. */
+  async settings(app, options) {
+    return Settings.open(this.#native, app, options)
   }
 
   /** Reads a znode's data and stat. */

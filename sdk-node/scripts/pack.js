@@ -30,7 +30,7 @@ try {
   fs.mkdirSync(main)
   const entries = fs
     .readdirSync(home)
-    .filter((entry) => /^(index|openfeature|testing)\.|^(lib|types|README\.md)$/.test(entry))
+    .filter((entry) => /^(index|openfeature|testing)\.|^(lib|types|web|README\.md)$/.test(entry))
   for (const entry of entries) fs.cpSync(path.join(home, entry), path.join(main, entry), { recursive: true })
   // Without the install script, which builds the native part from the sources.
   const { scripts, ...rest } = manifest

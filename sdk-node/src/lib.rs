@@ -18,6 +18,7 @@ pub mod lease;
 pub mod options;
 pub mod results;
 pub mod service;
+pub mod settings;
 pub mod table;
 pub mod values;
 

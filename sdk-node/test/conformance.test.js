@@ -58,6 +58,13 @@ const acquire = {
 
 const untilAborted = (signal) => signal.aborted || once(signal, 'abort')
 
+async function first(items, signal) {
+  const late = once(signal, 'abort').then(() => assert.fail('nothing in time'))
+  const { value } = await Promise.race([items.next(), late])
+  await items.return()
+  return value
+}
+
 /** The loops, with the functions that the README of the scenarios describes. */
 const loops = {
   'queue.work': (client, { key }, note, options) =>
@@ -85,6 +92,7 @@ const loops = {
 /** One function for each operation. `made` has the clients, watches, leases and jobs by their names. */
 const operations = {
   async connect(step, { made, server, signal }) {
+    if (server.web) return made.set(step.client ?? 'a', server.web.connect(`http://${server.endpoints[0]}`))
     const options = { ...pick(step, 'timeout_ms', 'sessionless'), connectTimeoutMs: deadlineMs, signal }
     const client = await quorate.connect(server.endpoints[(step.node ?? 1) - 1], options)
     made.set(step.client ?? 'a', client)
@@ -166,6 +174,16 @@ const operations = {
     made.get(step.service).stop.abort()
     await made.get(step.service).running
   },
+  offline: (_, { client }) => client.pause(),
+  online: (_, { client }) => client.resume(),
+  async settings(step, { client, made }) {
+    made.set(client, await client.settings(step.app, pick(step, 'defaults', 'local')))
+  },
+  edit: async (step, { client, made }) => made.get(client).update(step.edits),
+  values: (_, { client, made }) => made.get(client).values,
+  flush: (_, { client, made }) => made.get(client).flush({ timeoutMs: deadlineMs }),
+  conflict: (_, { client, made, signal }) => first(made.get(client).conflicts, signal),
+  problem: (_, { client, made, signal }) => first(made.get(client).problems, signal),
   request: async (step, { client, signal }) =>
     parse(await client.requestJson(step.name, stringify(step.args), { signal })),
 }
@@ -234,6 +252,13 @@ class Scenario {
     return this.#repeat(step, AbortSignal.timeout(deadlineMs))
   }
 
+  /** Closes the settings, whose requests would keep the process running. */
+  close() {
+    for (const [name, made] of this.#made) {
+      if (typeof name !== 'string') made.close()
+    }
+  }
+
   async run(given) {
     const step = this.#resolve(given)
     if (step.fails) {
@@ -247,19 +272,32 @@ class Scenario {
   }
 }
 
+async function runSteps(t, server, steps) {
+  const scenario = new Scenario(server)
+  t.after(() => scenario.close())
+  for (const [number, step] of steps.entries()) {
+    try {
+      await scenario.run(step)
+    } catch (error) {
+      error.message = `step ${number}, ${stringify(step)}: ${error.message}`
+      throw error
+    }
+  }
+}
+
 for (const file of fs.readdirSync(folder).filter((name) => name.endsWith('.json'))) {
+  const { nodes, steps, web } = parse(fs.readFileSync(path.join(folder, file), 'utf8'))
   test(`conformance: ${file}`, async (t) => {
-    const { nodes, steps } = parse(fs.readFileSync(path.join(folder, file), 'utf8'))
     const server = nodes === 1 ? open.server() : await startServer({ nodes })
     t.after(() => nodes === 1 || server.stop())
-    const scenario = new Scenario(server)
-    for (const [number, step] of steps.entries()) {
-      try {
-        await scenario.run(step)
-      } catch (error) {
-        error.message = `step ${number}, ${stringify(step)}: ${error.message}`
-        throw error
-      }
-    }
+    await runSteps(t, server, steps)
   })
+
+  if (web) {
+    test(`conformance of quorate/web: ${file}`, async (t) => {
+      const server = { endpoints: open.server().endpoints, web: await import('quorate/web') }
+      const withOwnApp = (step) => ('app' in step ? { ...step, app: `web-${step.app}` } : step)
+      await runSteps(t, server, steps.map(withOwnApp))
+    })
+  }
 }

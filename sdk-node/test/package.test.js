@@ -144,7 +144,7 @@ test('without a server, the error names the address and the reason', { timeout: 
     assert.match(error.message, new RegExp(`${address}.*refused`, 'i'))
     return true
   })
-  await assert.rejects(quorate.connect('http://x'), quorate.BadArgumentsError)
+  await assert.rejects(quorate.connect('ftp://x'), quorate.BadArgumentsError)
 })
 
 test('a panic of the native part is an exception', () => {

@@ -211,6 +211,16 @@ impl Client {
         self.0.observe(name, args).map(Documents).map_err(|failure| exception(py, failure))
     }
 
+    fn settings(
+        &self,
+        py: Python<'_>,
+        app: &str,
+        options: &str,
+    ) -> PyResult<crate::settings::Settings> {
+        let settings = self.0.settings(app, options);
+        settings.map(crate::settings::Settings).map_err(|failure| exception(py, failure))
+    }
+
     fn flags(
         &self,
         py: Python<'_>,

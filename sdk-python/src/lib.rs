@@ -18,6 +18,7 @@ mod leases;
 mod mailbox;
 mod options;
 mod services;
+mod settings;
 mod streams;
 mod tables;
 mod values;
@@ -32,6 +33,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<leases::Lease>()?;
     module.add_class::<mailbox::Mailbox>()?;
     module.add_class::<services::Service>()?;
+    module.add_class::<settings::Settings>()?;
     module.add_class::<streams::Changes>()?;
     module.add_class::<streams::Documents>()?;
     module.add_class::<tables::Table>()?;

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import dataclasses
 import hashlib
 import json
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate import Compare, QuorateError, Step, assignment, leases, recipes
+from quorate import Compare, QuorateError, SettingsEdit, Step, assignment, leases, recipes
 from quorate._options import create_options
 from quorate.testing import Server
 
@@ -117,6 +118,7 @@ class Scenario:
         self.server = server
         self.clients, self.watches, self.leases, self.jobs, self.tasks, self.saved = {}, {}, {}, {}, {}, {}
         self.services = {}
+        self.settings = {}
 
     async def run(self, step):
         operation = step["do"]
@@ -222,6 +224,31 @@ class Scenario:
 
     async def do_request(self, client, step):
         return await client._request(step["name"], **step["args"])
+
+    async def do_offline(self, client, step):
+        client.pause()
+
+    async def do_online(self, client, step):
+        client.resume()
+
+    async def do_settings(self, client, step):
+        options = {"defaults": step.get("defaults"), "local": step.get("local", ())}
+        self.settings[client] = await client.settings(step["app"], **options)
+
+    async def do_edit(self, client, step):
+        self.settings[client].apply(SettingsEdit(**edit) for edit in step["edits"])
+
+    async def do_values(self, client, step):
+        return self.settings[client].snapshot()
+
+    async def do_flush(self, client, step):
+        await self.settings[client].flush(LIMIT)
+
+    async def do_conflict(self, client, step):
+        return dataclasses.asdict(await anext(self.settings[client].conflicts))
+
+    async def do_problem(self, client, step):
+        return dataclasses.asdict(await anext(self.settings[client].problems))
 
     async def repeat(self, step):
         if "repeat" not in step:

@@ -1,4 +1,4 @@
-"""Runs examples/desktop-settings on a virtual display, which ``cargo xtask verify desktop`` installs."""
+"""Runs examples/notes/desktop on a virtual display, which ``cargo xtask verify desktop`` installs."""
 
 import contextlib
 import ctypes
@@ -13,7 +13,7 @@ import pytest
 from quorate.testing import Server, binary
 from waiting import wait_until
 
-EXAMPLE = Path(__file__).parents[2] / "examples" / "desktop-settings"
+EXAMPLE = Path(__file__).parents[2] / "examples" / "notes"
 PATIENCE = 30
 
 
@@ -74,7 +74,7 @@ def test_the_window_follows_its_flags(display, tmp_path):
 
     @contextlib.contextmanager
     def window():
-        with subprocess.Popen([sys.executable, EXAMPLE / "settings.py"], env=environment) as program:
+        with subprocess.Popen([sys.executable, EXAMPLE / "desktop/notes.py"], env=environment) as program:
             try:
                 yield
             finally:
@@ -85,8 +85,8 @@ def test_the_window_follows_its_flags(display, tmp_path):
         command = [binary(), "flags", "set", "app", tmp_path / "settings.json", "--message", message]
         subprocess.run(command, env=environment, check=True, capture_output=True, timeout=PATIENCE)
 
-    document = json.loads((EXAMPLE / "settings.json").read_text())
-    cache = tmp_path / ".cache" / "desktop-settings"
+    document = json.loads((EXAMPLE / "flags.json").read_text())
+    cache = tmp_path / ".local" / "share" / "notes"
     with Server() as server:
         environment["QUORATE_ENDPOINTS"] = server.endpoints
         with window():

@@ -143,3 +143,16 @@ def test_the_readme_has_the_headings_of_all_sdks():
     headings = re.findall(r"^## (.*)", README, re.MULTILINE)
     wanted = ["Install", "Connect", "Locks", "Elections", "Queues", "Partitions", "Watches", "Errors", "Cancellation"]
     assert headings[: len(wanted)] == wanted
+
+
+def test_the_page_on_settings_leads_to_two_devices_in_step(app, observer):
+    first, second = blocks((FOLDER.parent / "docs/settings.md").read_text())[:2]
+    settings = observer.settings("notes")
+    del settings["theme"]
+    settings.flush()
+
+    with running(first) as laptop:
+        assert "'theme': 'light'" in laptop.stdout.readline()
+        subprocess.run([sys.executable, "-c", second], check=True, timeout=60)
+        assert any("'theme': 'dark'" in line for line in laptop.stdout)
+    settings.close()

@@ -65,6 +65,18 @@ def znodes(client):
     client.delete("/a/b")
 
 
+def settings(client):
+    notes = client.settings("notes")
+    notes.add("tags", "a")
+    notes.discard("tags", "a")
+    notes.increment("starts")
+    notes.apply([])
+    notes.flush()
+    assert notes.snapshot() == {"tags": [], "starts": 1}
+    notes.clear()
+    notes.close()
+
+
 def session(client):
     client.pause()
     client.resume()
@@ -339,6 +351,7 @@ def test_every_method_works_with_only_its_required_arguments(monkeypatch):
         with sync.connect() as client:
             for use in (znodes, session, flags, locks, elections, barriers, queues, values, partitions, loops):
                 use(client)
+            settings(client)
 
         admin = sync.admin()
         namespaces(admin)

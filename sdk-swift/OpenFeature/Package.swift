@@ -4,7 +4,7 @@ import PackageDescription
 // A package of its own, because the OpenFeature SDK for Swift builds on Apple's systems only.
 let package = Package(
     name: "QuorateOpenFeature",
-    platforms: [.iOS(.v16), .macOS(.v13), .tvOS(.v16), .watchOS(.v9)],
+    platforms: [.iOS(.v16), .macOS(.v13)],
     products: [.library(name: "QuorateOpenFeature", targets: ["QuorateOpenFeature"])],
     dependencies: [
         .package(name: "Quorate", path: ".."),
@@ -16,6 +16,8 @@ let package = Package(
             dependencies: [
                 .product(name: "Quorate", package: "Quorate"),
                 .product(name: "OpenFeature", package: "swift-sdk"),
-            ])
+            ],
+            // The SDK's `EventHandler` isn't `Sendable`.
+            swiftSettings: [.swiftLanguageMode(.v5)])
     ]
 )

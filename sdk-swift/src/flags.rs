@@ -104,6 +104,11 @@ impl NativeFlags {
         Ok(Arc::new(NativeItems(self.0.changes()?)))
     }
 
+    /// Returns a stream that says when live values stop following the cluster, and start again.
+    pub fn staleness(&self) -> Result<Arc<NativeItems>> {
+        Ok(Arc::new(NativeItems(self.0.staleness()?)))
+    }
+
     /// Returns a stream of problems that occur from now on.
     pub fn problems(&self) -> Result<Arc<NativeItems>> {
         Ok(Arc::new(NativeItems(self.0.problems()?)))

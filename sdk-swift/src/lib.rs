@@ -19,6 +19,7 @@ pub mod error;
 pub mod flags;
 pub mod lease;
 pub mod service;
+pub mod settings;
 pub mod stream;
 pub mod table;
 pub mod values;

@@ -54,7 +54,12 @@ export async function startCluster(nodes) {
     server.stdin.end()
     await ended
   }
-  return { url: `http://${http[0]}`, data, run, begin, stop }
+  const killLeader = async () => {
+    const { leader } = JSON.parse(await run('cluster', 'status', '--output', 'json'))
+    server.stdin.write(`kill ${leader}\n`)
+  }
+  const urls = http.map((/** @type {string} */ address) => `http://${address}`)
+  return { url: urls[0], urls, endpoints, data, run, begin, killLeader, stop }
 }
 
 /** Starts Chromium with an empty profile. */

@@ -1,4 +1,5 @@
-//! The web console in a real browser: `server/console-tests`, with Debian's Chromium.
+//! The web console and `quorate/web` in a real browser:
+//! `server/console-tests`, with Debian's Chromium.
 //!
 //! Chromium and all that it needs are unpacked into `target/tools` and run with `chroot`, so that
 //! nothing is installed on the machine. Playwright drives it; its version is fixed in
@@ -7,7 +8,10 @@
 //!
 //! Not here: the routes, which are tested in Rust (`server/tests/cluster/console.rs`).
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::{Context, Result};
 
@@ -85,14 +89,20 @@ fn full_path(program: &Path) -> Result<PathBuf> {
 
 /// Runs the linter and the type checker on the page and its tests, then the tests in Chromium.
 pub(crate) fn verify(report: &mut Report) -> Result<()> {
+    let tests = tests(&["console.test.mjs", "web.test.mjs"])?;
+    node::lint(&package(), &[".", "../node/src/http/console/page"])?;
+    run_tests("console", tests, report)
+}
+
+/// Installs the tools, builds the server, and returns the command that runs these files of tests.
+pub(crate) fn tests(files: &[&str]) -> Result<Command> {
     install_packages()?;
     node::link(&packages().join("node_modules"), &package())?;
-    node::lint(&package(), &[".", "../node/src/http/console/page"])?;
-
     let chromium = install_chromium()?;
     let built = sdk::build()?;
-    let mut tests =
-        node::command("node", &package(), &["--test", "--test-reporter=spec", "console.test.mjs"]);
+
+    let mut tests = node::command("node", &package(), &["--test", "--test-reporter=spec"]);
+    tests.args(files);
     tests.env("QUORATE_BIN", built.join("quorate")).env("QUORATE_CHROMIUM", full_path(&chromium)?);
-    run_tests("console", tests, report)
+    Ok(tests)
 }

@@ -15,6 +15,7 @@ mod etcd;
 mod fix;
 mod interpreters;
 mod limits;
+mod notes;
 mod packages;
 mod peers;
 mod planner_bench;

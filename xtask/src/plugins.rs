@@ -90,7 +90,7 @@ const COMPILERS: [&str; 5] =
     ["rustc_", "libstd-rust-dev-wasm32_", "lld-19_", "clang-19_", "cargo_"];
 
 /// Guests in Rust: package and folder. The component is in that folder, with the folder's name.
-const RUST: [(&str, &str); 10] = [
+const RUST: [(&str, &str); 11] = [
     ("quorate-recipe-assignment", "plugins/recipes/assignment"),
     ("quorate-recipe-barrier", "plugins/recipes/barrier"),
     ("quorate-recipe-counter", "plugins/recipes/counter"),
@@ -99,24 +99,26 @@ const RUST: [(&str, &str); 10] = [
     ("quorate-recipe-lock", "plugins/recipes/lock"),
     ("quorate-recipe-queue", "plugins/recipes/queue"),
     ("quorate-recipe-semaphore", "plugins/recipes/semaphore"),
+    ("quorate-recipe-settings", "plugins/recipes/settings"),
     ("example-rate-limiter", "examples/rate-limiter"),
     ("quorate-recipe-broken-lock", "plugins/sim/broken-lock"),
 ];
 
 /// Guests that copy much data. The instructions for bulk memory save most of that fuel, but make
 /// small copies slower.
-const BULK: [&str; 4] = [
+const BULK: [&str; 5] = [
     "quorate-recipe-assignment",
     "quorate-recipe-counter",
     "quorate-recipe-group",
     "quorate-recipe-queue",
+    "quorate-recipe-settings",
 ];
 
 const BULK_MEMORY: &str =
     r#"target.wasm32-unknown-unknown.rustflags=["-C","target-feature=+bulk-memory"]"#;
 
 /// Libraries of the recipes.
-const LIBRARIES: [&str; 2] = ["plugins/guest", "core/planner"];
+const LIBRARIES: [&str; 3] = ["plugins/guest", "core/planner", "core/settings"];
 
 /// Folders of guests in C. Each has a single source file with the folder's name.
 const C: [&str; 1] = ["examples/hits-in-c"];
@@ -391,6 +393,7 @@ publish = false
 [workspace.dependencies]
 quorate-guest = {{ path = "plugins/guest" }}
 quorate-planner = {{ path = "core/planner" }}
+quorate-settings = {{ path = "core/settings" }}
 
 [workspace.lints.rust]
 

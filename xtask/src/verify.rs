@@ -17,7 +17,7 @@ use anyhow::{Context, Result, bail};
 
 pub(crate) use self::{output::run_tests, report::Report};
 use crate::{
-    console, interpreters, packages, peers, plugins, reuse, sdk,
+    console, interpreters, notes, packages, peers, plugins, reuse, sdk,
     step::{self, Missing, cargo_command},
     tidy, tools,
 };
@@ -47,6 +47,7 @@ pub(crate) const REMAINING: [Step; 14] = [
     ("frameworks", sdk::frameworks::verify),
     ("console", console::verify),
     ("swift", |_| sdk::swift::verify()),
+    ("notes", notes::verify),
     ("packages", packages::verify),
     ("etcd", |_| peers::verify()),
     ("mutants", rust::mutants),
@@ -61,7 +62,7 @@ const RESULTS_FILE: &str = "QUORATE_TEST_RESULTS";
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
     /// Run only these steps: fmt, tidy, tests, python, node, deny, clippy, plugins, scripts,
-    /// zookeeper, disks, desktop, frameworks, console, swift, packages, etcd, mutants, docs.
+    /// zookeeper, disks, desktop, frameworks, console, swift, notes, packages, etcd, mutants, docs.
     steps: Vec<String>,
 }
 
@@ -221,7 +222,7 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "no step `test`; there are: fmt, tidy, tests, python, node, deny, clippy, plugins, scripts, zookeeper, disks, \
-             desktop, frameworks, console, swift, packages, etcd, mutants, docs"
+             desktop, frameworks, console, swift, notes, packages, etcd, mutants, docs"
         );
     }
 }

@@ -14,6 +14,7 @@
 //!   of them. A new recipe needs no change in the native parts of the SDKs.
 //! - [`Client::serve`] starts a loop of a long-running service, whose functions the SDK runs.
 //! - [`Flags`] are the feature flags and settings of an app, also without a network.
+//! - [`Settings`] are those of one user, on all devices.
 //! - [`Table`] answers at once who owns a partition, and [`Lease::orders`] returns what a member
 //!   has to do with its own.
 //!
@@ -32,6 +33,7 @@ mod options;
 mod process;
 mod requests;
 mod service;
+mod settings;
 mod stream;
 mod values;
 
@@ -45,5 +47,6 @@ pub use options::{ChildrenOptions, ConnectOptions, CreateOptions, TlsOptions, Wa
 pub use process::{ProcessBound, runtime};
 pub use requests::{LEASE_REQUESTS, LEASES, REQUESTS, STREAMS};
 pub use service::{SERVICES, Service};
+pub use settings::Settings;
 pub use stream::Batches;
 pub use values::{Change, ErrorCode, Failure, Node, Result, Stat, Step, StepResult, error_codes};

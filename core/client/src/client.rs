@@ -20,6 +20,7 @@ pub(crate) mod awaited;
 pub(crate) mod cache_key;
 pub(crate) mod calls;
 pub(crate) mod claims;
+pub(crate) mod devices;
 #[cfg(feature = "environment")]
 pub mod environment;
 mod namespace;
@@ -52,6 +53,7 @@ use crate::{
         cache_key::CacheKey,
         calls::{ReadCall, WriteCall},
         claims::Claims,
+        devices::{Activity, DeviceAccess, SETTINGS_ONLY, settings_only},
         watches::Watching,
     },
     session::{Config, Entropy, Reopen, State},
@@ -59,7 +61,7 @@ use crate::{
     types::{
         connect::Connect,
         error::{Error, Result},
-        hosts::{self, Hosts, TOKEN, Target},
+        hosts::{self, Hosts, TOKEN, Target, TokenFile},
         namespace::Namespace,
         sync::lock,
         tls::{self, Tls},
@@ -219,6 +221,9 @@ impl Builder {
 
     /// Connects and waits until the session is open.
     ///
+    /// An address with the scheme `https` or `http` is that of a listener for devices. Such a
+    /// client has only [settings](crate::settings), and is returned at once.
+    ///
     /// Errors: `BadArguments` for a bad connection string, and for certificates that cannot be
     /// used; why the cluster refuses this client (`AuthFailed`, `WrongCluster`, `NotInitialized`);
     /// `ConnectionLoss` with the last failure when the time is over; `NotFound` for an isolated
@@ -227,6 +232,9 @@ impl Builder {
         let timeout = self.connect_timeout.unwrap_or(self.operation_timeout);
         let fail_fast = self.fail_fast;
         let client = self.connect_lazy(target)?;
+        if client.inner.devices.is_http_only {
+            return Ok(client);
+        }
 
         let shared = &client.inner.shared;
         let mut status = shared.status.subscribe();
@@ -258,8 +266,11 @@ impl Builder {
     /// and for a token that would be sent to another machine without TLS.
     pub fn connect_lazy(mut self, target: &str) -> Result<Client> {
         let token = hosts::token_of(target).map(str::to_owned);
-        let mut target = Target::parse(target)?;
-        if let Some(token) = token {
+        let token_file = TokenFile::of(target);
+        let http_target = hosts::http_target(target);
+        let is_http_only = http_target.is_some();
+        let mut target = http_target.unwrap_or_else(|| Target::parse(target))?;
+        if let Some(token) = token_file.as_ref().map(TokenFile::read).transpose()?.or(token) {
             self = self.token(&token);
         }
 
@@ -274,6 +285,14 @@ impl Builder {
             connector = tls::for_token(connector);
         }
 
+        let devices = DeviceAccess {
+            hosts: target.hosts.clone(),
+            connector: connector.clone(),
+            credentials: self.credentials.clone(),
+            token_file: token_file.clone(),
+            is_http_only,
+            activity: watch::Sender::new(Activity::Running),
+        };
         let certificate = target.tls.as_ref().map(Tls::certificate_name).unwrap_or_default();
         let cache_key = CacheKey::new(&target, &self.cluster, &self.credentials, &certificate);
         let config = Config {
@@ -317,8 +336,14 @@ impl Builder {
             namespace: namespace.clone(),
             hosts,
             host_count,
+            token_file,
         };
-        tokio::spawn(driver.run());
+        if is_http_only {
+            lock(&shared.last_failure).0 = SETTINGS_ONLY.into();
+            tokio::spawn(driver.idle());
+        } else {
+            tokio::spawn(driver.run());
+        }
 
         let inner = Inner {
             commands,
@@ -331,6 +356,7 @@ impl Builder {
             claims: Claims::default(),
             sessionless: self.sessionless,
             cache_key,
+            devices,
         };
         Ok(Client { inner: Arc::new(inner), trace: None, scope: Scope::Current })
     }
@@ -351,6 +377,7 @@ pub(crate) struct Inner {
     pub(crate) sessionless: bool,
     /// Identifies the cluster and the client, for values that are cached on disk.
     pub(crate) cache_key: CacheKey,
+    pub(crate) devices: DeviceAccess,
 }
 
 /// A handle to a session.
@@ -473,12 +500,14 @@ impl Client {
     /// meanwhile, and watches report afterwards what they missed. A session ends if the pause is
     /// longer than its timeout.
     pub fn pause(&self) {
+        self.inner.devices.set_activity(Activity::Paused);
         // A closed client has no connection.
         let _ = self.send(Command::Pause);
     }
 
     /// Connects again after [`Client::pause`].
     pub fn resume(&self) {
+        self.inner.devices.set_activity(Activity::Running);
         let _ = self.send(Command::Resume);
     }
 
@@ -516,6 +545,7 @@ impl Client {
     /// not at its timeout. Watches end, and later calls are refused. Without a connection it waits
     /// at most 5 s; then the cluster ends the session by its timeout.
     pub async fn close(&self) {
+        self.inner.devices.set_activity(Activity::Closed);
         let mut done = Awaited::new(self.clone());
         if done.start_close(self.inner.operation_timeout.min(Duration::from_secs(5))).is_ok() {
             // An error means that it is closed, or being closed by another handle.
@@ -551,6 +581,9 @@ impl Client {
 
     /// Passes a command that has no result to the client's task.
     pub(crate) fn send(&self, command: Command) -> Result<()> {
+        if self.inner.devices.is_http_only && !matches!(command, Command::Close { .. }) {
+            return Err(settings_only());
+        }
         self.inner.commands.send(command).map_err(|_| task_ended())
     }
 

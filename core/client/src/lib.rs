@@ -44,7 +44,7 @@
 //!
 //! Inside there are layers. Each uses only itself and the ones before it, and `cargo xtask tidy`
 //! checks that: `types` (errors, addresses, TLS), `session` (decides everything and does no I/O),
-//! `transport` (does the I/O), `client` (the API), `recipes` and `flags`.
+//! `transport` (does the I/O), `client` (the API), `recipes`, `flags` and `settings`.
 //!
 //! Features: `admin` adds the administration and the gRPC client that only it needs; `environment`
 //! adds connecting by environment variables and by the contexts of the command line. Both are on by
@@ -105,7 +105,8 @@
 //! Connections are encrypted if the connection string has the form `quorates://h1,h2?ca=ca.crt`
 //! (see [`tls`]), or by [`Builder::tls`].
 //!
-//! Feature flags and settings that follow the cluster and work offline are in [`flags`].
+//! Feature flags that follow the cluster are in [`flags`], the settings of an app's user in
+//! [`settings`]. Both work offline.
 //!
 //! Locks, elections, queues and other recipes are in [`recipes`]. [`Client::call`] calls any other
 //! recipe. [`service`] has the loops that a long-running service needs around them.
@@ -119,6 +120,7 @@ pub mod flags;
 pub mod machine;
 pub mod recipes;
 pub mod service;
+pub mod settings;
 pub mod transport;
 
 mod client;

@@ -49,7 +49,7 @@ use crate::{
     transport::{queue::Queue, silence::SilenceCheck, socket::Socket},
     types::{
         error::Error,
-        hosts::{Hosts, UNIX},
+        hosts::{Hosts, TokenFile, UNIX},
         namespace::Namespace,
         sync::lock,
     },
@@ -58,6 +58,7 @@ use crate::{
 mod clock;
 #[cfg(feature = "admin")]
 mod grpc;
+pub mod http;
 pub(crate) mod queue;
 mod silence;
 mod socket;
@@ -199,6 +200,7 @@ pub(crate) struct Driver {
     pub(crate) hosts: Hosts,
     /// Number of hosts in the connection string.
     pub(crate) host_count: usize,
+    pub(crate) token_file: Option<TokenFile>,
 }
 
 /// The connection to a node, in each of its stages.
@@ -211,6 +213,18 @@ enum Wire {
 }
 
 impl Wire {
+    /// Returns the connection after the session has asked to connect or to disconnect.
+    fn after(action: Action, connector: &Arc<dyn Connect>) -> Self {
+        match action {
+            Action::Connect(host) => {
+                tracing::debug!(%host, "connecting");
+                let connector = connector.clone();
+                Self::Dialing(Box::pin(async move { connector.connect(&host).await }))
+            }
+            Action::Disconnect => Self::None,
+        }
+    }
+
     /// Encodes the frames that the session has to send. Returns whether the output buffer became
     /// full before all of them were encoded.
     fn fill_output(&mut self, session: &mut Session<Waiter>, now: u64) -> bool {
@@ -311,9 +325,17 @@ impl Failures {
 }
 
 impl Driver {
+    /// The task of a client that has no connection of its own: it only waits to be closed.
+    pub(crate) async fn idle(mut self) {
+        let _close = self.commands.recv().await;
+        for status in [&self.shared.status, &self.shared.reader_status] {
+            status.send_modify(|status| status.state = State::Closed);
+        }
+    }
+
     pub(crate) async fn run(self) {
-        let Self { config, entropy, shared, mut commands, connector, namespace, hosts, host_count } =
-            self;
+        let Self { config, entropy, shared, mut commands, connector, namespace, hosts, .. } = self;
+        let host_count = self.host_count;
         let mut session = Session::new(config, hosts, entropy, shared.clock.now_ms());
         let mut wire = Wire::default();
         let mut watches: HashMap<u64, Arc<Queue>> = HashMap::new();
@@ -328,14 +350,7 @@ impl Driver {
         loop {
             while let Some(action) = session.action() {
                 failures.count(&action, &wire);
-                wire = match action {
-                    Action::Connect(host) => {
-                        tracing::debug!(%host, "connecting");
-                        let connector = connector.clone();
-                        Wire::Dialing(Box::pin(async move { connector.connect(&host).await }))
-                    }
-                    Action::Disconnect => Wire::None,
-                };
+                wire = Wire::after(action, &connector);
             }
 
             publish(&mut session, &shared, &namespace, &mut watches);
@@ -386,6 +401,10 @@ impl Driver {
                 }
                 Wake::Dialed(Ok(io)) => {
                     wire = Wire::Up(Framed::new(io, Frames::default()));
+                    // If the file can't be read now, the last token may still be valid.
+                    if let Some(Ok(token)) = self.token_file.as_ref().map(TokenFile::read) {
+                        session.renew_token(token);
+                    }
                     session.connected(now);
                 }
                 Wake::Frame(Some(Ok(frame))) => {

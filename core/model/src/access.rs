@@ -58,6 +58,10 @@ pub enum Permission {
     Break,
     /// Reading, writing and calling in an isolated namespace, by its name.
     Namespace,
+    /// Reading, changing and erasing the settings of users. The path is `/APP/USER`.
+    Settings,
+    /// Getting the values of flags by OFREP, without reading their rules.
+    Evaluate,
 }
 
 impl Permission {
@@ -88,9 +92,12 @@ impl Permission {
         Self::Namespace,
     ];
 
+    /// Those that the listener for devices knows.
+    pub const FOR_DEVICES: [Self; 2] = [Self::Settings, Self::Evaluate];
+
     /// Returns every permission.
     pub fn each() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain(Self::BY_NAME)
+        Self::ALL.into_iter().chain(Self::BY_NAME).chain(Self::FOR_DEVICES)
     }
 
     /// Its name, as users write it.
@@ -115,12 +122,14 @@ impl Permission {
             Self::Assignment => "assignment",
             Self::Break => "break",
             Self::Namespace => "namespace",
+            Self::Settings => "settings",
+            Self::Evaluate => "evaluate",
         }
     }
 
     /// Whether it concerns paths.
     pub fn has_path(self) -> bool {
-        matches!(self, Self::Read | Self::Write | Self::Call)
+        matches!(self, Self::Read | Self::Write | Self::Call | Self::Settings | Self::Evaluate)
     }
 
     /// Whether it is granted by name.
@@ -175,6 +184,10 @@ impl Grant {
     pub fn new(permission: Permission, path: &str) -> Result<Self, GrantError> {
         if permission.has_name() {
             return Self::by_name(permission, path);
+        }
+
+        if permission == Permission::Settings && !path.starts_with('/') && !path.is_empty() {
+            return Self::new(permission, &format!("/{path}"));
         }
 
         path::validate(path).map_err(|error| {
@@ -236,9 +249,44 @@ impl Grant {
             (Permission::Write, _) if path::is_under(&self.path, RECIPES_ROOT) => {
                 never("only recipes write there; grant call, or by name, such as lock:report")
             }
+            (Permission::Settings, _) if self.path.matches('/').count() > 2 => {
+                never("expected APP, APP/USER or APP/{subject}; write a / in a user as %2F")
+            }
+            (Permission::Settings, _) if self.path.contains('*') => {
+                never("grant the name of the app alone for all its users")
+            }
             _ => Ok(()),
         }
     }
+}
+
+/// In the grants of a client with a JWT, a segment of a path that stands for its subject.
+pub const SUBJECT: &str = "{subject}";
+
+/// Returns a subject as one segment of a path. Different subjects get different segments, and none
+/// has a character with a meaning in paths or grants: these are written as in URLs.
+pub fn escape_subject(subject: &str) -> String {
+    let mut escaped = String::with_capacity(subject.len());
+    for (at, byte) in subject.bytes().enumerate() {
+        let is_plain = byte.is_ascii_graphic() && !b"%/*{}".contains(&byte);
+        if is_plain && (at, byte) != (0, b'.') {
+            escaped.push(byte.into());
+        } else {
+            escaped += &format!("%{byte:02X}");
+        }
+    }
+    escaped
+}
+
+/// Returns the subject of which [`escape_subject`] has made this segment.
+pub fn unescape_subject(segment: &str) -> String {
+    let mut parts = segment.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for (digits, rest) in parts.filter_map(|part| part.split_at_checked(2)) {
+        bytes.extend(u8::from_str_radix(digits, 16));
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// `read:/config`, or `members` if the path is `/`.

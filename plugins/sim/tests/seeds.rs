@@ -68,7 +68,7 @@ fn the_queue_holds() {
 
 #[test]
 fn the_other_recipes_hold() {
-    for recipe in ["assignment", "barrier", "counter", "election", "group"] {
+    for recipe in ["assignment", "barrier", "counter", "election", "group", "settings"] {
         hold(&format!("recipes/{recipe}"), 100);
     }
 }

@@ -9,6 +9,7 @@ from . import acl, errors
 from ._convert import to_bytes
 from ._load import VERSION
 from ._options import Tls
+from ._settings import SettingsConflict, SettingsEdit, SettingsProblem, SettingsStatus
 from .admin import Admin
 from .assignment import ActivePartition, Assignment, PartitionMembership, RoutingTable
 from .client import Client, admin, connect
@@ -29,6 +30,7 @@ from .leases import (
 )
 from .partitions import Order, Proposed
 from .recipes import Barrier, Counter, Gate, Group, Ids, Job, Latch, Queue, SharedValue, TokenBucket
+from .settings import Settings
 from .streams import Observation, Watch
 from .transactions import Compare, Step, compare, step
 from .values import Change, Node, Quota, QuotaLimits, Reply, Stat, StepResult, TxnResult
@@ -76,6 +78,11 @@ __all__ = [
     "Reply",
     "RoutingTable",
     "Semaphore",
+    "Settings",
+    "SettingsConflict",
+    "SettingsEdit",
+    "SettingsProblem",
+    "SettingsStatus",
     "SharedValue",
     "Stat",
     "Step",

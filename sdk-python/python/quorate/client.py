@@ -15,12 +15,14 @@ from ._flag_context import context_json
 from ._load import native as _native
 from ._options import Tls, connect_options, connection_string, create_options, holder_meta
 from ._run import Connecting, connecting, result
+from ._settings import TokenFunction, serve_tokens
 from .admin import Admin
 from .assignment import Assignment
 from .flags import Flags
 from .leases import DoubleBarrier, Election, Lease, Lock, Semaphore
 from .partitions import Fence
 from .results import Notice
+from .settings import Settings
 from .streams import Observation, Watch
 from .transactions import Compare, Step
 from .values import Node, Quota, QuotaLimits, Reply, SessionState, Stat, TxnResult
@@ -286,6 +288,36 @@ class Client:
         folder = None if cache is None else file_path(cache)
         document = defaults if defaults is None or isinstance(defaults, bytes) else to_json(defaults).encode()
         return Flags(self._native.flags(name, folder, None if context is None else context_json(context), document))
+
+    async def settings(
+        self,
+        app: str,
+        *,
+        store: str | os.PathLike[str] | None = None,
+        defaults: Mapping[str, Any] | None = None,
+        local: Sequence[str] = (),
+        user: str | None = None,
+        token: TokenFunction | None = None,
+    ) -> Settings:
+        """Opens the settings of this app's user. Doesn't wait for the cluster.
+
+        - ``store``: the folder for values and unsent changes. Without it they are only in memory.
+        - ``defaults``: the values of keys for which the user has chosen none.
+        - ``local``: keys that stay on this device.
+        - ``user``: by default the subject of the JWT, or else ``default``.
+        - ``token``: returns a fresh JWT, for the first request and whenever one is refused.
+        """
+        options = {
+            "store": None if store is None else file_path(store),
+            "defaults": dict(defaults or {}),
+            "local": local,
+            "user": user,
+            "has_token": token is not None,
+        }
+        native = self._native.settings(app, to_json(options))
+        if token is not None:
+            serve_tokens(native, token)
+        return Settings(native, await result(native.open()))
 
     # Recipes
 

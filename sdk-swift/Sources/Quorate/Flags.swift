@@ -166,6 +166,11 @@ public final class Flags: FlagValues {
         Observations(native: try immediate { try native.changes() })
     }
 
+    /// `true` when live values no longer follow the cluster, and `false` when they do again.
+    public func staleness() throws -> Observations<Bool> {
+        Observations(native: try immediate { try native.staleness() })
+    }
+
     /// What is wrong, in sentences. The app continues with the values that it has.
     public func problems() throws -> Observations<String> {
         Observations(native: try immediate { try native.problems() })

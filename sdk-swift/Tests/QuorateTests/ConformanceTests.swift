@@ -52,6 +52,7 @@ actor ScenarioRun {
     var watches: [String: Changes.Iterator] = [:]
     var tasks: [String: Task<JSONValue, any Error>] = [:]
     var loops: [String: ScenarioLoop] = [:]
+    var settings: [String: Settings] = [:]
     var saved: [String: JSONValue] = [:]
 
     init(cluster: Cluster) { self.cluster = cluster }

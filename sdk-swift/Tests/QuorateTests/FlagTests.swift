@@ -115,13 +115,15 @@ private func nextLine(_ output: FileHandle) throws -> String {
         defer { try? FileManager.default.removeItem(at: folder) }
         let target = try await blocking { try Cluster.shared.get().target }
         let (process, output) = (Process(), Pipe())
-        process.executableURL = program("example-phone-settings")
+        process.executableURL = program("example-notes")
         process.arguments = ["ann", target, folder.path]
+        process.standardInput = Pipe()
         process.standardOutput = output
         try process.run()
         defer { process.terminate() }
         let line = { try await blocking { try nextLine(output.fileHandleForReading) } }
         #expect(try await line() == "Welcome in grey (default)")
+        #expect(try await line() == "light: ")
         try await publisher.ensurePath("/flags")
         let title = #"{"state": "ENABLED", "variants": {"a": "Hello"}, "defaultVariant": "a"}"#
         try await publisher.create("/flags/app", #"{"flags": {"title": \#(title)}}"#)

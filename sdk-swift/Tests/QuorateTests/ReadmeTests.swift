@@ -131,6 +131,23 @@ struct Mail: Codable, Sendable { var to: String }
         #expect(screen.string("title", "Welcome") == "Welcome")
     }
 
+    @Test func settingsOfAUser() async throws {
+        let (client, folder) = (try await connect(), temporaryFolder())
+        defer { try? FileManager.default.removeItem(at: folder) }
+        let settings = try await client.settings("notes", store: folder, defaults: ["theme": "light"])
+        func redraw(_ keys: [String]) { settings.close() }
+        let editing = Task {
+            while true {
+                try settings.increment("edits")
+                try await settings.flush()
+            }
+        }
+        try settings.set("theme", "dark")
+        for await keys in settings.changes { redraw(keys) }
+        editing.cancel()
+        #expect(settings["theme"] == "dark")
+    }
+
     @Test func theReadmeHasTheSameCode() throws {
         let tests = URL(fileURLWithPath: #filePath)
         let readme = tests.deletingLastPathComponent().appendingPathComponent("../../README.md")

@@ -11,6 +11,7 @@ struct ScenarioStep {
     private func text(_ name: String) -> String { fields[name]?.text ?? "" }
     private func flag(_ name: String) -> Bool { fields[name] == true }
     private func number(_ name: String) -> Int64? { Self.number(fields[name]) }
+    private var clientName: String { fields["client"]?.text ?? "a" }
     private var version: Int32? { number("version").map { Int32($0) } }
     private var arguments: String { get throws { try encoded("args", fields["args"] ?? [:]) } }
 
@@ -74,8 +75,11 @@ struct ScenarioStep {
         case "nack":
             let delay = number("delay_ms").map { Duration.milliseconds($0) }
             return .bool(try await run.jobs[text("job")]?.fail(reason: text("reason"), retryAfter: delay) ?? false)
+        case "edit", "values", "flush", "conflict", "problem":
+            guard let settings = await run.settings[clientName] else { throw Mismatch(description: "no settings") }
+            return try await result(operation, settings)
         default:
-            let name = fields["client"]?.text ?? "a"
+            let name = clientName
             guard let client = await run.clients[name] else { throw Mismatch(description: "no client \(name)") }
             return try await result(operation, client)
         }
@@ -92,10 +96,32 @@ struct ScenarioStep {
         return ["state": .string(client.state.rawValue)]
     }
 
+    private func result(_ operation: String, _ settings: Settings) async throws -> JSONValue {
+        switch operation {
+        case "edit": try settings.update(try decoded(try encoded("edits", fields["edits"])))
+        case "values": return .object(settings.values)
+        case "flush": try await settings.flush(timeout: .seconds(60))
+        case "conflict":
+            guard let found = await settings.conflicts.first(where: { _ in true }) else { return .null }
+            return ["key": .string(found.key), "mine": found.mine ?? .null, "theirs": found.theirs ?? .null]
+        default:
+            guard let found = await settings.problems.first(where: { _ in true }) else { return .null }
+            return ["code": .string(found.code), "edits": try decoded(try encoded("edits", found.edits))]
+        }
+        return .null
+    }
+
     private func result(_ operation: String, _ client: QuorateClient) async throws -> JSONValue {
         let path = text("path")
         switch operation {
         case "close": try await client.close()
+        case "offline": client.pause()
+        case "online": client.resume()
+        case "settings":
+            let defaults: [String: JSONValue] = try decoded(try encoded("defaults", fields["defaults"] ?? [:]))
+            let local: [String] = try decoded(try encoded("local", fields["local"] ?? []))
+            await run.keep(
+                settings: clientName, try await client.settings(text("app"), defaults: defaults, local: local))
         case "create":
             let options = Self.create(.object(fields)) ?? CreateOptions(mode: "", ttlMs: 0, sequential: false, acl: [])
             let created = try await cancellable { [data = Self.data(fields["data"])] in
@@ -166,6 +192,7 @@ struct ScenarioStep {
 
 extension ScenarioRun {
     func keep(client name: String, _ client: QuorateClient) { clients[name] = client }
+    func keep(settings name: String, _ opened: Settings) { settings[name] = opened }
     func keep(lease name: String, _ lease: Lease) { leases[name] = lease }
     func keep(job name: String, _ job: Job<JSONValue>) { jobs[name] = job }
     func keep(watch name: String, _ watch: Changes.Iterator?) { watches[name] = watch }

@@ -17,6 +17,7 @@ use crate::{
     connect::credentials,
     context, duration,
     exit::{Exit, Outcome},
+    issuers,
     output::id,
 };
 
@@ -37,6 +38,9 @@ pub enum Commands {
     /// barrier, queue, counter, group, assignment and break are for a name such as mails, or for
     /// its beginning, such as 'billing-*'; namespace is for everything in an isolated namespace.
     ///
+    /// For the users of an app, settings is for APP or APP/USER, and evaluate for the path of a
+    /// flag set. In a grant to a JWT's users, a segment {subject} stands for the user.
+    ///
     /// Example: quorate access grant x509:CN=billing write /billing
     Grant(GrantArgs),
     /// Remove a grant.
@@ -47,6 +51,9 @@ pub enum Commands {
     ///
     /// Example: quorate access test x509:CN=billing write /orders
     Test(GrantArgs),
+    /// Accept the JWTs of an identity provider.
+    #[command(subcommand)]
+    Issuer(issuers::Commands),
     /// Set whether reading, writing and calling recipes need a grant: granted (they do) or open
     /// (they don't).
     ///
@@ -60,8 +67,8 @@ pub enum Commands {
 /// One grant of one identity or role.
 #[derive(Clone, Debug, clap::Args)]
 pub struct GrantArgs {
-    /// The identity or role: x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone
-    /// or role:NAME.
+    /// The identity or role: x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone,
+    /// jwt:ISSUER:SUBJECT, jwt:ISSUER:* or role:NAME.
     identity: String,
     /// The permission, such as read, write, call, lock, queue, break, namespace or admin.
     permission: Permission,
@@ -259,6 +266,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             output.show(&json!({"allowed": "no", "allow_with": next}))?;
             std::process::exit(Exit::Denied as i32);
         }
+        Commands::Issuer(command) => issuers::run(&admin, output, command).await,
         Commands::Mode { mode } => {
             let required = mode == Mode::Granted;
             let zxid = admin.require_grants(required).await?;

@@ -106,8 +106,9 @@ pub fn builder(globals: &Globals, timeout: Duration) -> Outcome<Builder> {
 pub fn credentials(globals: &Globals) -> Outcome<Vec<(String, String)>> {
     let from_flags = globals.auth.iter().map(|text| environment::credential(text));
     let endpoints = context::endpoints(globals)?;
-    let token =
-        hosts::token_of(&endpoints).map(|token| Ok((hosts::TOKEN.to_owned(), token.to_owned())));
+    let from_file = hosts::TokenFile::of(&endpoints).map(|file| file.read());
+    let token = from_file.or(hosts::token_of(&endpoints).map(|token| Ok(token.to_owned())));
+    let token = token.map(|token| Ok((hosts::TOKEN.to_owned(), token?)));
     let read: Result<Vec<_>, Error> =
         from_flags.chain(environment::credentials()?.into_iter().map(Ok)).chain(token).collect();
     // The message doesn't repeat the text, because it is a secret.

@@ -40,7 +40,7 @@ mod evaluate;
 mod history;
 mod identity;
 mod publish;
-mod schema;
+pub(crate) mod schema;
 
 pub use arguments::Commands;
 use difference::differences;

@@ -33,6 +33,9 @@ const PROXY_HEADERS: &[&str] = &[
 /// Follows the address of a proxy on this machine, whose client is somewhere else.
 const FORWARDED: &str = " (forwarded)";
 
+/// Follows the address of a connection to the listener for devices.
+const DEVICE: &str = " (device)";
+
 /// Address and certificate of a connection. Listeners attach it to each request.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
@@ -59,6 +62,18 @@ impl Caller {
         self
     }
 
+    /// Returns the caller of a connection to the listener for devices. Its address and certificate
+    /// give it no identity.
+    #[must_use]
+    pub fn of_device(self) -> Self {
+        Self { address: self.address + DEVICE, certificate: None, operator: false }
+    }
+
+    /// Whether it is connected to the listener for devices.
+    pub fn is_device(&self) -> bool {
+        self.address.ends_with(DEVICE)
+    }
+
     /// Whether a proxy on this machine has sent the request, so that the client's address is
     /// unknown.
     pub fn is_forwarded(&self) -> bool {
@@ -75,8 +90,8 @@ impl Caller {
     ///
     /// Errors: `AuthFailed` for a certificate that no ACL could name.
     pub fn identities(&self) -> Result<Vec<Identity>, RequestError> {
-        let mut identities =
-            Vec::from_iter((!self.is_forwarded()).then(|| of_address(&self.address)));
+        let has_address = !self.is_forwarded() && !self.is_device();
+        let mut identities = Vec::from_iter(has_address.then(|| of_address(&self.address)));
         if self.operator {
             identities.push(Identity::new("super", ""));
         }

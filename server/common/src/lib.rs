@@ -13,6 +13,7 @@ pub mod config;
 pub mod counters;
 pub mod error;
 pub mod json;
+pub mod jwt;
 pub mod listener;
 pub mod partial;
 pub mod printable;

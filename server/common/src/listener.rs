@@ -9,7 +9,7 @@
 //! the other nodes can always open one. Not here: certificates (`tls/`) and the protocols.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     io,
     pin::{Pin, pin},
     sync::Arc,
@@ -61,8 +61,8 @@ pub struct Accepted {
     io: Stream,
     /// The client's address and certificate.
     pub caller: Caller,
-    /// A byte that was read to detect the protocol; the next read returns it again.
-    first: Option<u8>,
+    /// The bytes that were read to detect the protocol; the next reads return them again.
+    first: VecDeque<u8>,
     preface: Option<(usize, Pin<Box<Sleep>>)>,
     _place: SourceSlot,
 }
@@ -78,7 +78,7 @@ impl Accepted {
         Self {
             io: stream,
             caller: Caller { address, certificate, operator: false },
-            first: None,
+            first: VecDeque::new(),
             preface: None,
             _place: place,
         }
@@ -95,6 +95,27 @@ impl Accepted {
 /// which their handshakes finish. Connections leave `reserved` file descriptors of the process
 /// free.
 pub fn connections(
+    listener: Box<dyn Listener>,
+    tls_endpoint: Option<Arc<TlsEndpoint>>,
+    protocol: ApplicationProtocol,
+    meters: Arc<Meters>,
+    reserved: u64,
+) -> impl futures::Stream<Item = io::Result<Accepted>> {
+    connections_from(Peers::Clients, listener, tls_endpoint, protocol, meters, reserved)
+}
+
+/// Who opens the connections of a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peers {
+    /// The clients themselves. Each address may have a limited number.
+    Clients,
+    /// Proxies, whose addresses stand for any number of clients.
+    Proxies,
+}
+
+/// As [`connections`], for a listener that may be behind a proxy.
+pub fn connections_from(
+    peers: Peers,
     mut listener: Box<dyn Listener>,
     tls_endpoint: Option<Arc<TlsEndpoint>>,
     protocol: ApplicationProtocol,
@@ -107,7 +128,7 @@ pub fn connections(
 
     stream::unfold(
         (listener, handshakes, sources, meters),
-        |(mut listener, mut handshakes, sources, meters)| async move {
+        move |(mut listener, mut handshakes, sources, meters)| async move {
             loop {
                 let accepted = tokio::select! { biased;
                     Some((secured, (address, place))) = tls::next(&mut handshakes) => {
@@ -119,7 +140,7 @@ pub fn connections(
 
                 match accepted {
                     Ok((stream, address)) => {
-                        let Some(place) = admit(&sources, &address) else {
+                        let Some(place) = admit(&sources, &address, peers) else {
                             meters.throttle(Bound::Source);
                             continue;
                         };
@@ -168,6 +189,14 @@ pub struct SplitConnections {
 pub fn split_by_protocol(
     accepted: impl futures::Stream<Item = io::Result<Accepted>>,
 ) -> (SplitConnections, impl Future<Output = ()>) {
+    split(accepted, None)
+}
+
+/// As [`split_by_protocol`]. Connections that begin with HTTP/1's `POST` are sent to `to_posts`.
+pub fn split(
+    accepted: impl futures::Stream<Item = io::Result<Accepted>>,
+    to_posts: Option<mpsc::Sender<io::Result<Accepted>>>,
+) -> (SplitConnections, impl Future<Output = ()>) {
     let (to_frames, frames) = mpsc::channel::<(Caller, Stream)>(BACKLOG_MAX);
     let (to_others, others) = mpsc::channel(BACKLOG_MAX);
 
@@ -183,6 +212,7 @@ pub fn split_by_protocol(
             let Some(Ok(mut connection)) = next else { return };
             let to_frames = to_frames.clone();
             let to_others = to_others.clone();
+            let to_posts = to_posts.clone();
             waiting.spawn(async move {
                 connection.preface =
                     Some((0, Box::pin(sleep_until(Instant::now() + PREFACE_DEADLINE))));
@@ -190,13 +220,17 @@ pub fn split_by_protocol(
                 match connection.read_u8().await {
                     Ok(FIRST_BYTE) => {
                         connection =
-                            Accepted { first: Some(FIRST_BYTE), preface: None, ..connection };
+                            Accepted { first: [FIRST_BYTE].into(), preface: None, ..connection };
                         let _ =
                             to_frames.send((connection.caller.clone(), Box::new(connection))).await;
                     }
                     Ok(byte) => {
-                        connection.first = Some(byte);
-                        let _ = to_others.send(Ok(connection)).await;
+                        // HTTP/2 begins with `PRI`.
+                        let second =
+                            if byte == b'P' { connection.read_u8().await.ok() } else { None };
+                        connection.first = [byte].into_iter().chain(second).collect();
+                        let to = to_posts.filter(|_| second == Some(b'O')).unwrap_or(to_others);
+                        let _ = to.send(Ok(connection)).await;
                     }
                     Err(_) => {}
                 }
@@ -222,12 +256,13 @@ pub fn part(
 }
 
 /// Counts a connection from this address. Returns `None` if its source has too many.
-fn admit(sources: &Sources, address: &str) -> Option<SourceSlot> {
+fn admit(sources: &Sources, address: &str, peers: Peers) -> Option<SourceSlot> {
     let source = crate::auth::of_address(address).id;
     let mut counts = sources.lock();
     let count = counts.entry(source.clone()).or_default();
     let local = source.starts_with("127.") || source == "::1" || source.is_empty();
-    if *count >= if local { PER_LOCAL_SOURCE_MAX } else { PER_SOURCE_MAX } {
+    let limit = if local { PER_LOCAL_SOURCE_MAX } else { PER_SOURCE_MAX };
+    if peers == Peers::Clients && *count >= limit {
         tracing::warn!(target: LOG_TARGET, %source, "too many connections from one source: closed");
         return None;
     }
@@ -262,7 +297,7 @@ impl AsyncRead for Accepted {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         if buf.remaining() > 0
-            && let Some(first) = this.first.take()
+            && let Some(first) = this.first.pop_front()
         {
             buf.put_slice(&[first]);
             return Poll::Ready(Ok(()));

@@ -48,6 +48,8 @@ pub struct Listen {
     pub zookeeper: String,
     /// Address for health, metrics and JSON.
     pub http: String,
+    /// Address for devices on the internet; empty: disabled.
+    pub devices: String,
     /// Further names that the Host header of HTTP requests may have.
     pub http_names: Vec<String>,
     /// Whether the HTTP port has the web console.
@@ -175,6 +177,39 @@ pub struct Flags {
     pub origins: Vec<String>,
 }
 
+/// Settings of the listener for devices.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Devices {
+    /// Its certificate with the chain; empty: no TLS.
+    pub cert: PathBuf,
+    /// The private key.
+    pub key: PathBuf,
+    /// Whether a proxy in front of it does TLS.
+    pub behind_proxy: bool,
+    /// Origins of web pages that may use it, besides pages on this machine.
+    pub origins: Vec<String>,
+    /// Requests per second of one identity.
+    pub user_rate: u32,
+    /// Requests per second of all devices.
+    pub total_rate: u32,
+    /// Maximum number of connections.
+    pub connections: usize,
+}
+
+impl Default for Devices {
+    fn default() -> Self {
+        Self {
+            cert: PathBuf::new(),
+            key: PathBuf::new(),
+            behind_proxy: false,
+            origins: Vec::new(),
+            user_rate: 20,
+            total_rate: 5_000,
+            connections: 20_000,
+        }
+    }
+}
+
 /// Settings of traces.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Traces {
@@ -229,6 +264,8 @@ pub struct Config {
     pub recipes: Recipes,
     /// Feature flags.
     pub flags: Flags,
+    /// The listener for devices.
+    pub devices: Devices,
     /// Free disk space.
     pub disk: Disk,
     /// Traces.

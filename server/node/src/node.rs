@@ -10,6 +10,7 @@
 
 mod active;
 pub mod descriptors;
+mod devices;
 pub mod directory;
 pub mod identity;
 pub mod offline;
@@ -87,6 +88,7 @@ pub struct NodeContext {
     store: IdentityStore,
     address: Member,
     zookeeper: Option<String>,
+    devices: std::sync::OnceLock<String>,
     tls: Tls,
     peers: Peers,
     service: PeerService,
@@ -218,6 +220,7 @@ impl Node {
             store,
             address,
             zookeeper: zookeeper_listener.as_ref().map(|listener| listener.local_addr()),
+            devices: std::sync::OnceLock::new(),
             active: ArcSwapOption::empty(),
             meters: Arc::default(),
             tasks: Mutex::new(JoinSet::new()),
@@ -232,6 +235,7 @@ impl Node {
 
         context.start_audit_and_traces()?;
         context.serve_native(clients).await;
+        context.serve_devices().await?;
         if let Some(listener) = zookeeper_listener {
             context.serve_zookeeper(listener);
         }
@@ -415,8 +419,8 @@ impl NodeContext {
             }
         };
 
-        let (split, splitting) =
-            listener::split_by_protocol(futures::stream::select(Box::pin(accepted), operators));
+        let accepted = futures::stream::select(Box::pin(accepted), operators);
+        let (split, splitting) = listener::split(accepted, Some(self.serve_settings()));
         self.spawn(splitting);
         let weak = Arc::downgrade(self);
         self.spawn(plain::serve(split.frames, move || {

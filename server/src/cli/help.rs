@@ -27,6 +27,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "getEphemerals",
             "getAllChildrenNumber",
             "flags",
+            "settings",
         ],
     ),
     (

@@ -29,7 +29,8 @@ use output::Output;
 
 pub use quorate_cli::{
     Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export,
-    files, flags, import, large_files, namespace, output, part, quota, session, txn, watch, zkcli,
+    files, flags, import, large_files, namespace, output, part, quota, session, settings, txn,
+    watch, zkcli,
 };
 pub use quorate_tools::{bench, migrate};
 
@@ -143,6 +144,9 @@ pub enum Commands {
     /// process exits.
     #[command(hide = true)]
     Keeper(recipes::keeper::KeeperArgs),
+    /// Show, change, export and erase the settings of an app's users.
+    #[command(subcommand)]
+    Settings(settings::Commands),
     /// Feature flags and settings: check, publish and evaluate them.
     #[command(subcommand)]
     Flags(flags::Commands),
@@ -246,6 +250,7 @@ pub fn run(cli: Cli) -> Outcome {
         Commands::Call(args) => block_on(recipes::call::call(&globals, args)),
         Commands::Query(args) => block_on(recipes::call::query(&globals, args)),
         Commands::Keeper(args) => block_on(recipes::keeper::keep(args)),
+        Commands::Settings(command) => block_on(settings::run(&globals, command)),
         Commands::Flags(command) => block_on(flags::run(&globals, command)),
         Commands::Import(command) => block_on(import::run(&globals, command)),
         Commands::Export(command) => block_on(export::run(&globals, command)),

@@ -22,7 +22,7 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use quorate_binding::{
     Batches, Call, Change, ChildrenOptions, Client, ConnectOptions, CreateOptions, Failure, Job,
-    Lease, Result, Stat, Step, WatchOptions,
+    Lease, Result, Settings, Stat, Step, WatchOptions,
 };
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -83,6 +83,7 @@ struct Objects {
     watches: Mutex<HashMap<String, Arc<Batches<Change>>>>,
     leases: Mutex<HashMap<String, Arc<Lease>>>,
     jobs: Mutex<HashMap<String, Arc<Job>>>,
+    settings: Mutex<HashMap<String, Arc<Settings>>>,
     services: Mutex<HashMap<String, Arc<services::Running>>>,
 }
 
@@ -268,8 +269,31 @@ fn run(
             json!({"succeeded": succeeded, "steps": results})
         }
         "watch" | "next" | "stop" => run_watch(step, &client, objects, cancelled)?,
+        "offline" => client.pause().into(),
+        "online" => client.resume().into(),
+        "settings" => {
+            let options =
+                json!({"defaults": step["defaults"], "local": step["local"], "has_token": false});
+            let settings = client.settings(&text(&step["app"]), &options.to_string())?;
+            wait(settings.open(), cancelled)?;
+            put(&objects.settings, &name, settings).into()
+        }
+        "edit" | "values" | "flush" | "conflict" | "problem" => {
+            run_settings(step, &get(&objects.settings, &name), cancelled)?
+        }
         _ => run_recipe(step, &client, objects, cancelled)?,
     })
+}
+
+/// Runs an operation of settings that are open.
+fn run_settings(step: &Value, settings: &Settings, cancelled: &AtomicBool) -> Result<Value> {
+    let json = match text(&step["do"]).as_str() {
+        "edit" => settings.request("update", &step["edits"].to_string())?,
+        "values" => settings.request("values", "")?,
+        "flush" => return Ok(wait(settings.flush(TIMEOUT.as_millis() as u64), cancelled)?.into()),
+        report => wait(settings.stream(&format!("{report}s"))?.next_batch(1), cancelled)?.remove(0),
+    };
+    Ok(serde_json::from_str(&json).expect("JSON"))
 }
 
 /// Runs an operation of a watch.

@@ -613,10 +613,8 @@ fn counters_calls_and_components() {
         .iter()
         .map(|row| row["instance"].as_str().expect("a name"))
         .collect();
-    assert_eq!(
-        names,
-        ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"]
-    );
+    let standard = "assignment barrier counter election group lock queue semaphore settings";
+    assert_eq!(names.join(" "), standard);
     let described = setup.cluster.json(&["recipe", "describe", "lock"]);
     assert_eq!(
         (&described["status"], &described["component"]["name"]),

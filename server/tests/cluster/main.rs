@@ -17,6 +17,7 @@ mod planners;
 mod reads;
 mod recipes;
 mod services;
+mod settings;
 #[path = "../support/mod.rs"]
 mod support;
 mod tls;

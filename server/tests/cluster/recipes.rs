@@ -333,8 +333,17 @@ async fn rule_24_the_standard_recipes_enter_the_log_when_the_cluster_is_created(
         .collect();
 
     names.sort_unstable();
-    let expected =
-        ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"];
+    let expected = [
+        "assignment",
+        "barrier",
+        "counter",
+        "election",
+        "group",
+        "lock",
+        "queue",
+        "semaphore",
+        "settings",
+    ];
     assert_eq!(names, expected.map(|name| (name, "active")));
     assert_eq!(listed.plugins.len(), expected.len());
 }

@@ -127,7 +127,7 @@ pub(crate) fn pytest() -> Result<Command> {
 }
 
 /// Copies the native part from the folder `built` into the package.
-pub(super) fn place_native_part(built: &Path) -> Result<()> {
+pub(crate) fn place_native_part(built: &Path) -> Result<()> {
     // A program that has loaded the old file keeps it.
     let new = package().join(format!("{MODULE}.new"));
     fs::copy(built.join(LIBRARY), &new)?;

@@ -222,6 +222,19 @@ pub(crate) fn verify() -> Result<()> {
     step::run(test)
 }
 
+/// Builds an example with the library in `built`, and returns the command that runs it.
+pub(crate) fn build_example(name: &str, built: &Path) -> Result<Command> {
+    install_tools()?;
+    write_sources(built)?;
+
+    let product = format!("example-{name}");
+    let scratch = step::target().join("swift-build");
+    let mut build = with_swift(&["swift", "build", "--product", &product])?;
+    build.arg("--package-path").arg(package()).arg("--scratch-path").arg(&scratch);
+    step::run(build)?;
+    with_swift(&[&scratch.join("debug").join(product).to_string_lossy()])
+}
+
 /// Makes an archive with the Swift sources and the native library. It builds without Rust.
 pub(crate) fn make_package(folder: &Path) -> Result<()> {
     generate_with("dist")?;
@@ -270,7 +283,7 @@ mod tests {
 
         assert!(paths.iter().all(|path| path.starts_with("top")), "{paths:?}");
         // In the repository, the folder of the second file is a link.
-        for file in ["top/Package.swift", "top/Examples/phone-settings/README.md"] {
+        for file in ["top/Package.swift", "top/Examples/notes/main.swift"] {
             assert!(paths.contains(&PathBuf::from(file)), "{file} is missing in {paths:?}");
         }
     }

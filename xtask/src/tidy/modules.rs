@@ -94,6 +94,12 @@ const MODULES: &[Module] = &[
         may: &["cluster", "http::refuse", "node::NodeContext", "protocol::native"],
         never: &["quorate_tree", "quorate_raft", "redb", "tonic"],
     },
+    // Writes for devices through a client inside the process, and shares its protocol's types.
+    Module {
+        place: "http/settings/",
+        may: &["cluster", "http::refuse", "node", "protocol::native"],
+        never: &["quorate_raft", "redb", "tonic"],
+    },
     // Serves flag sets to OpenFeature clients, over gRPC and HTTP.
     Module {
         place: "http/flags/",

@@ -20,6 +20,7 @@ const ALL: &[&str] = &[
     "quorate-flags",
     "quorate-model",
     "quorate-planner",
+    "quorate-settings",
     "quorate-tree",
     "quorate-proto",
     "quorate-jute",
@@ -100,6 +101,7 @@ pub(super) const CRATES: &[Crate] = &[
             "quorate-planner",
             "quorate-proto",
             "quorate-resolver",
+            "quorate-settings",
         ],
         external: None,
         never: &["quorate-tree", "openraft", "wasmtime", "redb"],
@@ -195,6 +197,7 @@ pub(super) const CRATES: &[Crate] = &[
             "quorate-proto",
             "quorate-raft",
             "quorate-seam",
+            "quorate-settings",
             "quorate-tree",
         ],
         external: None,
@@ -245,6 +248,14 @@ pub(super) const CRATES: &[Crate] = &[
     Crate { name: "quorate-guest", internal: &[], external: Some(&[]), never: &[] },
     // Used in a recipe, and in the client, which shows plans.
     Crate { name: "quorate-planner", internal: &[], external: Some(&[]), never: &[] },
+    // Used in a recipe, in the node, and for its limits in the client.
+    Crate { name: "quorate-settings", internal: &[], external: Some(&[]), never: &[] },
+    Crate {
+        name: "quorate-recipe-settings",
+        internal: &["quorate-guest", "quorate-settings"],
+        external: Some(&[]),
+        never: &[],
+    },
     Crate {
         name: "quorate-recipe-build",
         internal: &[],
@@ -344,7 +355,7 @@ pub(super) const LAYERS: &[(&str, &[&str])] = &[
     ("core/tree/src/", &["types", "znodes", "recipes", "state"]),
     (
         "core/client/src/",
-        &["types", "session", "transport", "client", "service", "recipes", "flags"],
+        &["types", "session", "transport", "client", "service", "recipes", "flags", "settings"],
     ),
 ];
 

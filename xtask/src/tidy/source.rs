@@ -127,7 +127,8 @@ pub(super) fn paths(code: &str) -> Vec<(usize, String)> {
     while let Some(start) = next_word(code, rest) {
         let end = start + code[start..].find(|c| !is_word(c)).unwrap_or(code.len() - start);
         let line = 1 + code[..start].matches('\n').count();
-        if &code[start..end] == "use" {
+        // `use<'a>` in a return type is no import.
+        if &code[start..end] == "use" && !code[end..].starts_with('<') {
             let close = code[end..].find(';').map_or(code.len(), |at| end + at);
             let mut spread = Vec::new();
             expand(&code[end..close], "", &mut spread);
@@ -175,6 +176,12 @@ fn expand(tree: &str, prefix: &str, out: &mut Vec<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_of_captures_is_no_import() {
+        let code = "fn items() -> impl Sized + use<> { a::b(|c| { d }, e); }";
+        assert_eq!(paths(code), [(1, "a::b".to_owned())]);
+    }
 
     #[test]
     fn comments_and_text_are_blanked_and_lines_kept() {

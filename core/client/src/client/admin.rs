@@ -37,8 +37,8 @@ pub use quorate_proto::v1::{
 mod access;
 mod namespaces;
 pub use access::{
-    CreateTokenReply, Holder, ListAccessReply, TestAccessReply, Token, WhoAmIReply, grant_text,
-    identity_text,
+    CreateTokenReply, Holder, Issuer, ListAccessReply, TestAccessReply, Token, WhoAmIReply,
+    grant_text, identity_text,
 };
 
 use crate::{
@@ -121,7 +121,8 @@ impl Admin {
             timeout: ADMIN_TIMEOUT_DEFAULT,
             credentials: Vec::new(),
         };
-        match hosts::token_of(target) {
+        let from_file = hosts::TokenFile::of(target).and_then(|file| file.read().ok());
+        match from_file.as_deref().or(hosts::token_of(target)) {
             Some(token) => admin.credential(TOKEN, token),
             None => admin,
         }

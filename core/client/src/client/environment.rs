@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{
     error::{Error, Result},
-    hosts::{TOKEN, Target},
+    hosts::{TOKEN, Target, http_target},
     text_file,
     tls::Tls,
 };
@@ -134,6 +134,10 @@ impl Contexts {
 /// malformed.
 pub fn target(endpoints: Option<&str>, context: Option<&str>) -> Result<String> {
     let endpoints = without_tls_variables(endpoints, context)?;
+    if let Some(target) = http_target(&endpoints) {
+        return target.map(|_| endpoints);
+    }
+
     let tls = Target::parse(&endpoints)?.tls;
     // Variables are for connection strings that name no file.
     let variables =

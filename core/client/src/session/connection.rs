@@ -13,7 +13,10 @@ use super::{
     Call, Session,
     types::{Action, State},
 };
-use crate::types::{error::Error, hosts::Hosts};
+use crate::types::{
+    error::Error,
+    hosts::{Hosts, TOKEN},
+};
 
 /// How this client names itself to a node.
 pub(crate) const CLIENT_NAME: &str = concat!("quorate-rust/", env!("CARGO_PKG_VERSION"));
@@ -89,6 +92,12 @@ impl<C: Call> Session<C> {
             self.connection.link =
                 Link::Greeting { hello_at: None, until: now.saturating_add(wait) };
         }
+    }
+
+    /// Replaces the token for the next Hello.
+    pub(crate) fn renew_token(&mut self, token: String) {
+        self.config.credentials.retain(|(scheme, _)| scheme != TOKEN);
+        self.config.credentials.push((TOKEN.into(), token.into()));
     }
 
     /// Reports that the connection is lost, or could not be made.

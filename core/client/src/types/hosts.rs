@@ -5,6 +5,7 @@
 //! in a node's data directory, or `quorates://h1,h2/namespace?ca=ca.crt&cert=me.crt&key=me.key` for
 //! TLS (any of `ca`, `cert`, `key`, `server_name` means TLS, also with the plain scheme).
 //! `token=qt_...` authenticates the client, and `namespace=prod` selects an isolated namespace.
+//! `token_file=PATH` names a file with a token, which is read again for each connection.
 //! Names are resolved at each connect, so a host that
 //! moved is found again. The order is random, so that a thousand clients don't all begin with the
 //! first host. The first round through all hosts is immediate, because a failed node must cost
@@ -16,6 +17,7 @@ use quorate_model::namespace::{check_name, root};
 
 use crate::types::{
     error::{Error, Result},
+    text_file,
     tls::Tls,
 };
 
@@ -53,6 +55,51 @@ pub fn is_local(host: &str) -> bool {
 pub fn token_of(target: &str) -> Option<&str> {
     let (_, query) = target.split_once('?')?;
     query.split('&').find_map(|pair| pair.strip_prefix("token=")).filter(|token| !token.is_empty())
+}
+
+/// A file with a token that is replaced from time to time, such as that of a service account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenFile(pub std::path::PathBuf);
+
+impl TokenFile {
+    /// Returns the file that a connection string names, if it names one.
+    pub fn of(target: &str) -> Option<Self> {
+        let (_, query) = target.split_once('?')?;
+        let file = query.split('&').find_map(|pair| pair.strip_prefix("token_file="))?;
+        Some(Self(file.into()))
+    }
+
+    /// Returns the token that the file has now.
+    ///
+    /// Errors: `BadArguments` if it can't be read.
+    pub fn read(&self) -> Result<String> {
+        let text = text_file::read(&self.0).map_err(|error| {
+            Error::argument(self.0.display().to_string(), format!("no token can be read: {error}"))
+        })?;
+        Ok(text.trim().to_owned())
+    }
+}
+
+/// Parses the address of a listener for devices: `https://h1,h2:8443` or `http://localhost:9181`,
+/// with the options of a connection string. Returns `None` for other schemes. Without `ca`, the
+/// CAs are those that browsers trust.
+///
+/// Errors: as [`Target::parse`].
+pub fn http_target(text: &str) -> Option<Result<Target>> {
+    let (scheme, port, rest) = match text.split_once("://")? {
+        ("https", rest) => ("quorates", 443, rest),
+        ("http", rest) => ("quorate", 80, rest),
+        _ => return None,
+    };
+
+    let (hosts, options) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let with_port = |host: &str| match host.rsplit_once(':') {
+        Some((_, port)) if !port.ends_with(']') => host.to_owned(),
+        _ => format!("{host}:{port}"),
+    };
+    let hosts = hosts.split(',').map(with_port).collect::<Vec<_>>().join(",");
+    let target = Target::parse(&format!("{scheme}://{hosts}{options}"));
+    Some(target.map(|target| Target { tls: target.tls.map(Tls::public_cas), ..target }))
 }
 
 /// Returns a connection string without its token, to show it to users.
@@ -141,7 +188,7 @@ impl Target {
                     namespace = format!("{}{}", root(name), path.trim_end_matches('/'));
                 }
                 // Not part of the target: see [`token_of`].
-                Some((TOKEN, token)) if !token.is_empty() => {}
+                Some((TOKEN | "token_file", token)) if !token.is_empty() => {}
                 Some(("ca", file)) => tls = Some(tls.unwrap_or_default().ca_file(file)),
                 Some(("cert", file)) => tls = Some(tls.unwrap_or_default().cert_file(file)),
                 Some(("key", file)) => tls = Some(tls.unwrap_or_default().key_file(file)),
@@ -150,8 +197,8 @@ impl Target {
                 }
                 _ => {
                     return Err(wrong(format!(
-                        "\"{pair}\" is not known; there are timeout=10s, namespace, token, and for \
-                         TLS ca, cert, key and server_name"
+                        "\"{pair}\" is not known; there are timeout=10s, namespace, token, \
+                         token_file, and for TLS ca, cert, key and server_name"
                     )));
                 }
             }

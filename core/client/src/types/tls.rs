@@ -76,6 +76,8 @@ pub struct Tls {
     cert: Option<Pem>,
     key: Option<Pem>,
     server_name: Option<String>,
+    /// Whether the CAs that browsers trust are used if `ca` is not set.
+    has_public_cas: bool,
 }
 
 /// Shows files, never bytes: one of them is a private key.
@@ -95,6 +97,12 @@ impl Tls {
     /// Returns empty options; without a CA no connection is made.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Trusts the CAs that browsers trust, unless a CA is named.
+    pub fn public_cas(mut self) -> Self {
+        self.has_public_cas = true;
+        self
     }
 
     /// The CA that signed the nodes' certificates, as a PEM file; it may hold several.
@@ -171,19 +179,24 @@ impl Tls {
     }
 
     fn config(&self, [ca, cert, key]: &[Vec<u8>; 3]) -> Result<ClientConfig> {
-        let Some(ca_from) = &self.ca else {
-            return Err(Error::argument(
-                "",
-                "TLS needs the CA that signed the nodes' certificates: add ?ca=FILE to the \
-                 connection string",
-            ));
-        };
-        let ca_name = ca_from.name("the CA");
         let mut roots = RootCertStore::empty();
-        for certificate in certificates(ca, &ca_name)? {
-            roots
-                .add(certificate)
-                .map_err(|error| Error::argument(&ca_name, format!("is no CA: {error}")))?;
+        match &self.ca {
+            Some(ca_from) => {
+                let ca_name = ca_from.name("the CA");
+                for certificate in certificates(ca, &ca_name)? {
+                    roots
+                        .add(certificate)
+                        .map_err(|error| Error::argument(&ca_name, format!("is no CA: {error}")))?;
+                }
+            }
+            None if self.has_public_cas => roots.roots = webpki_roots::TLS_SERVER_ROOTS.to_vec(),
+            None => {
+                return Err(Error::argument(
+                    "",
+                    "TLS needs the CA that signed the nodes' certificates: add ?ca=FILE to the \
+                     connection string",
+                ));
+            }
         }
 
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))

@@ -10,17 +10,22 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use quorate_model::{Compare, Step, Write, access::Grant, namespace};
+use quorate_model::{
+    Compare, Step, Write,
+    access::{Grant, Permission},
+    namespace,
+};
 
 use crate::{
     state::{
-        FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING,
-        FEATURE_LEVEL_SIGNED_RECIPES,
+        FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_ISSUERS, FEATURE_LEVEL_NAMES,
+        FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES,
     },
     types::{
         access::AccessOrder,
         command::{Body, RecipeCommand},
     },
+    znodes::access::JWT,
 };
 
 impl Body {
@@ -133,6 +138,18 @@ fn of_recipe_command(order: &RecipeCommand) -> u32 {
 
 fn of_access_change(order: &AccessOrder) -> u32 {
     match order {
+        AccessOrder::PutIssuer { name: _, issuer: _ }
+        | AccessOrder::RemoveIssuer { name: _ }
+        | AccessOrder::RenewKeys { name: _, url: _, keys: _ } => FEATURE_LEVEL_ISSUERS,
+        // An older node would refuse these with another message.
+        AccessOrder::Grant { to: holder, grants: _ }
+        | AccessOrder::Revoke { from: holder, grants: _ }
+        | AccessOrder::Give { role: _, to: holder }
+        | AccessOrder::Take { role: _, from: holder }
+            if holder.scheme == JWT =>
+        {
+            FEATURE_LEVEL_ISSUERS
+        }
         AccessOrder::Grant { to: _, grants }
         | AccessOrder::Revoke { from: _, grants }
         | AccessOrder::CreateRole { role: _, grants }
@@ -148,5 +165,11 @@ fn of_access_change(order: &AccessOrder) -> u32 {
 }
 
 fn of_grant(grant: &Grant) -> u32 {
-    if grant.permission.has_name() { FEATURE_LEVEL_NAMES } else { FEATURE_LEVEL_GRANTS }
+    if Permission::FOR_DEVICES.contains(&grant.permission) {
+        FEATURE_LEVEL_ISSUERS
+    } else if grant.permission.has_name() {
+        FEATURE_LEVEL_NAMES
+    } else {
+        FEATURE_LEVEL_GRANTS
+    }
 }

@@ -64,8 +64,12 @@ pub const FEATURE_LEVEL_BOUNDED_HOOKS: u32 = 6;
 /// From this level on, the log may contain grants by name, and create isolated namespaces.
 pub const FEATURE_LEVEL_NAMES: u32 = 7;
 
+/// From this level on, the log may contain issuers of JWTs, the identities of their users, and the
+/// permissions `settings` and `evaluate`.
+pub const FEATURE_LEVEL_ISSUERS: u32 = 8;
+
 /// The highest feature level that this build supports.
-pub const FEATURE_LEVEL_LATEST: u32 = FEATURE_LEVEL_NAMES;
+pub const FEATURE_LEVEL_LATEST: u32 = FEATURE_LEVEL_ISSUERS;
 
 /// The basic facts of the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

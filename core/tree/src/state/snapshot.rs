@@ -21,8 +21,11 @@ use quorate_model::Zxid;
 use crate::{state::State, types::digest::Digest};
 use block::{BlockReader, BlockWriter, Trailer};
 
-/// Newest version of the format: with grants, roles and tokens. A reader refuses what is newer.
-pub const VERSION: u32 = 4;
+/// Newest version of the format: with issuers of JWTs. A reader refuses what is newer.
+pub const VERSION: u32 = 5;
+
+/// The version of a state that has grants, roles or tokens, and no issuers of JWTs.
+const VERSION_GRANTS: u32 = 4;
 
 /// Version of the format with migrations of recipes, in which a state without grants is still
 /// written.

@@ -71,6 +71,44 @@ pub enum AccessOrder {
         /// Its name.
         token: String,
     },
+    /// Adds an issuer of JWTs, or replaces the one with this name.
+    PutIssuer {
+        /// Its name.
+        name: String,
+        /// The issuer.
+        issuer: Issuer,
+    },
+    /// Removes an issuer, with the grants and roles of its clients.
+    RemoveIssuer {
+        /// Its name.
+        name: String,
+    },
+    /// Replaces the keys of an issuer, unless it was removed or has another URL by now.
+    RenewKeys {
+        /// Its name.
+        name: String,
+        /// Where the keys were fetched.
+        url: String,
+        /// The keys, as JWKS.
+        keys: String,
+    },
+}
+
+/// A signer of JWTs that the cluster accepts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Issuer {
+    /// The claim `iss` of its tokens.
+    pub issuer: String,
+    /// The claim `aud` of its tokens.
+    pub audience: String,
+    /// Its public keys, as JWKS.
+    pub keys: String,
+    /// Where its keys are fetched; empty if they are fixed.
+    pub url: String,
+    /// The CA of that URL, as PEM; empty for those that browsers trust.
+    pub ca: String,
+    /// The claims that are fixed parts of the context of flags.
+    pub claims: Vec<String>,
 }
 
 /// Whether this is a valid name of a role or a token: one that never needs quoting.

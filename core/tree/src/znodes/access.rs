@@ -42,13 +42,15 @@ use crate::{
 
 mod callers;
 mod changes;
+mod issuers;
 pub(crate) mod names;
 #[cfg(test)]
 mod tests;
 
-pub use crate::types::access::{AccessOrder, NAME_MAX_BYTES};
+pub use crate::types::access::{AccessOrder, Issuer, NAME_MAX_BYTES};
 pub(crate) use callers::{Callers, Rights};
 pub use changes::{GRANTS_MAX, NOTE_MAX_BYTES, TOKENS_MAX};
+pub use issuers::issuer_and_subject;
 pub use names::{grant_for_read, grants_for_call};
 
 /// The scheme under which roles hold grants.
@@ -56,6 +58,9 @@ pub const ROLE: &str = "role";
 
 /// The scheme of clients with a token.
 pub const TOKEN: &str = "token";
+
+/// The scheme of clients with a JWT.
+pub const JWT: &str = "jwt";
 
 /// Up to this many paths, checking each one is faster than looking up every ancestor.
 const FEW_PATHS: usize = 8;
@@ -129,6 +134,8 @@ impl Holding {
             Permission::Read => {
                 space.is_some_and(has_namespace) || grant_for_read(path).is_some_and(has_name)
             }
+            // Its path names an app and a user, and no znode.
+            Permission::Settings => false,
             _ => permission.has_path() && space.is_some_and(has_namespace),
         }
     }
@@ -241,6 +248,7 @@ struct Inner {
     required: bool,
     holders: OrdMap<Identity, Arc<Holding>>,
     tokens: OrdMap<Arc<str>, Arc<Token>>,
+    issuers: OrdMap<Arc<str>, Arc<Issuer>>,
     digest: Digest,
     // Derived from the records above.
     by_fingerprint: OrdSet<([u8; FINGERPRINT_BYTES], Arc<str>)>,
@@ -258,6 +266,7 @@ impl Default for Inner {
             required: false,
             holders: OrdMap::new(),
             tokens: OrdMap::new(),
+            issuers: OrdMap::new(),
             digest: Digest::default(),
             by_fingerprint: OrdSet::new(),
             blocks: BTreeMap::new(),
@@ -292,7 +301,8 @@ impl Access {
 
     /// Whether there are no grants, roles or tokens, and grants are not required.
     pub(crate) fn is_empty(&self) -> bool {
-        !self.0.required && self.0.holders.is_empty() && self.0.tokens.is_empty()
+        let Inner { required, holders, tokens, issuers, .. } = &*self.0;
+        !required && holders.is_empty() && tokens.is_empty() && issuers.is_empty()
     }
 
     /// Identities and roles that have grants or roles, in order.
@@ -330,6 +340,14 @@ impl Access {
     /// Whether the token behind an identity in the log still exists and has not expired.
     pub fn is_valid(&self, logged: &Identity, wall_ms: u64) -> bool {
         self.named_by(logged).is_some_and(|(_, token)| !token.is_over(wall_ms))
+    }
+
+    /// Whether an identity in the log comes from a token that has ended, or from a removed issuer.
+    pub fn is_revoked(&self, logged: &Identity, wall_ms: u64) -> bool {
+        match issuer_and_subject(logged) {
+            Some((issuer, _)) => self.issuer(issuer).is_none(),
+            None => logged.scheme == TOKEN && !self.is_valid(logged, wall_ms),
+        }
     }
 
     /// Returns the token that an identity in the log refers to.
@@ -374,7 +392,7 @@ impl Access {
     }
 
     /// Returns the holdings of these identities and of their roles.
-    fn holdings(&self, identities: &[Identity]) -> SmallVec<[&Arc<Holding>; 4]> {
+    fn holdings(&self, identities: &[Identity]) -> SmallVec<[Arc<Holding>; 4]> {
         let inner = &*self.0;
         let mut found: SmallVec<[&Arc<Holding>; 4]> =
             inner.holders.get(&inner.anyone).into_iter().collect();
@@ -392,7 +410,7 @@ impl Access {
                 }
                 // The grants of `world:anyone` are in the list already, and no client can be a
                 // role.
-                "world" | ROLE => {}
+                "world" | ROLE | JWT => {}
                 _ => found.extend(inner.holders.get(identity)),
             }
         }
@@ -403,7 +421,9 @@ impl Access {
             let roles = holding.roles.iter().map(|role| Identity::new(ROLE, &**role));
             found.extend(roles.filter_map(|role| inner.holders.get(&role)));
         }
-        found
+
+        let of_jwts = identities.iter().flat_map(|identity| self.holdings_of_jwt(identity));
+        found.into_iter().cloned().chain(of_jwts).collect()
     }
 
     /// Returns the first grant that a request needs and these identities don't have.
@@ -463,6 +483,7 @@ impl Access {
             .iter()
             .for_each(|(identity, holding)| digest.add(holder_term(identity, holding)));
         self.0.tokens.iter().for_each(|(name, token)| digest.add(token_term(name, token)));
+        self.issuers().for_each(|(name, issuer)| digest.add(record(b'J', &name, issuer)));
         if self.0.required {
             digest.add(Term::new(b'M').finish());
         }

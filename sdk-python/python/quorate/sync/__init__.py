@@ -10,6 +10,7 @@ from .. import acl, errors
 from .._convert import to_bytes
 from .._load import VERSION
 from .._options import Tls
+from .._settings import SettingsConflict, SettingsEdit, SettingsProblem, SettingsStatus
 from ..errors import LeaseLostError, QuorateError
 from ..partitions import Order, Proposed
 from ..transactions import Compare, Step, compare, step
@@ -32,6 +33,7 @@ from .leases import (
     Semaphore,
 )
 from .recipes import Barrier, Counter, Gate, Group, Ids, Job, Latch, Queue, SharedValue, TokenBucket
+from .settings import Settings
 from .streams import Observation, Watch
 
 __version__ = VERSION
@@ -77,6 +79,11 @@ __all__ = [
     "Reply",
     "RoutingTable",
     "Semaphore",
+    "Settings",
+    "SettingsConflict",
+    "SettingsEdit",
+    "SettingsProblem",
+    "SettingsStatus",
     "SharedValue",
     "Stat",
     "Step",

@@ -15,6 +15,7 @@ from .._convert import Seconds, file_path, from_json, milliseconds, to_json
 from .._flag_context import context_json
 from .._load import native as _native
 from .._options import Tls, connect_options, connection_string, create_options, holder_meta
+from .._settings import TokenFunction, serve_tokens
 from ..partitions import Fence
 from ..results import Notice
 from ..transactions import Compare, Step
@@ -25,6 +26,7 @@ from .admin import Admin
 from .assignment import Assignment
 from .flags import Flags
 from .leases import DoubleBarrier, Election, Lease, Lock, Semaphore
+from .settings import Settings
 from .streams import Observation, Watch
 
 if TYPE_CHECKING:
@@ -288,6 +290,36 @@ class Client:
         folder = None if cache is None else file_path(cache)
         document = defaults if defaults is None or isinstance(defaults, bytes) else to_json(defaults).encode()
         return Flags(self._native.flags(name, folder, None if context is None else context_json(context), document))
+
+    def settings(
+        self,
+        app: str,
+        *,
+        store: str | os.PathLike[str] | None = None,
+        defaults: Mapping[str, Any] | None = None,
+        local: Sequence[str] = (),
+        user: str | None = None,
+        token: TokenFunction | None = None,
+    ) -> Settings:
+        """Opens the settings of this app's user. Doesn't wait for the cluster.
+
+        - ``store``: the folder for values and unsent changes. Without it they are only in memory.
+        - ``defaults``: the values of keys for which the user has chosen none.
+        - ``local``: keys that stay on this device.
+        - ``user``: by default the subject of the JWT, or else ``default``.
+        - ``token``: returns a fresh JWT, for the first request and whenever one is refused.
+        """
+        options = {
+            "store": None if store is None else file_path(store),
+            "defaults": dict(defaults or {}),
+            "local": local,
+            "user": user,
+            "has_token": token is not None,
+        }
+        native = self._native.settings(app, to_json(options))
+        if token is not None:
+            serve_tokens(native, token)
+        return Settings(native, result(native.open()))
 
     # Recipes
 

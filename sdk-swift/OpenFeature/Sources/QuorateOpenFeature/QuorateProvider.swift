@@ -11,31 +11,48 @@
     /// Evaluates the flags that `QuorateClient.flags` has opened:
     /// `OpenFeatureAPI.shared.setProvider(provider: QuorateProvider(flags))`.
     ///
-    /// OpenFeature's context replaces the context of the flags.
+    /// OpenFeature's context replaces the context of the flags. The provider sends `stale` when the cluster can't be
+    /// reached, and `ready` when its values follow the cluster again.
     public final class QuorateProvider: FeatureProvider {
         public let hooks: [any Hook] = []
         public let metadata: any ProviderMetadata = Name()
         private let flags: Flags
         private let timeout: Duration
         private let events = EventHandler()
-        private let following: Task<Void, Never>
+        private let following: [Task<Void, any Error>]
 
         /// - Parameter timeout: How long the start waits for the cluster if there are no cached values yet.
         public init(_ flags: Flags, timeout: Duration = .seconds(5)) throws {
-            (self.flags, self.timeout) = (flags, timeout)
+            self.flags = flags
+            self.timeout = timeout
+
             let changes = try flags.changes()
-            following = Task { [events] in
+            let staleness = try flags.staleness()
+            let followChanges = Task { [events] in
+                for try await names in changes {
+                    events.send(.configurationChanged(ProviderEventDetails(flagsChanged: names)))
+                }
+            }
+            let followStaleness = Task { [events] in
+                let stale = { events.send(.stale(ProviderEventDetails(message: try? flags.status().problem))) }
                 do {
-                    for try await names in changes {
-                        events.send(.configurationChanged(ProviderEventDetails(flagsChanged: names)))
+                    // OpenFeature reports `ready` at the start, also if the values are those of the cache.
+                    if try await !flags.waitUntilLive(timeout: timeout) {
+                        stale()
+                        while try await !flags.waitUntilLive() {}
+                        events.send(.ready(nil))
                     }
-                } catch {
+                    for try await isStale in staleness {
+                        if isStale { stale() } else { events.send(.ready(nil)) }
+                    }
+                } catch let error as QuorateError {
                     events.send(.stale(ProviderEventDetails(message: "\(error)")))
                 }
             }
+            following = [followChanges, followStaleness]
         }
 
-        deinit { following.cancel() }
+        deinit { for task in following { task.cancel() } }
 
         public func observe() -> AnyPublisher<ProviderEvent?, Never> { events.observe() }
 
@@ -52,28 +69,29 @@
 
         public func getBooleanEvaluation(key: String, defaultValue: Bool, context: (any EvaluationContext)?) throws
             -> ProviderEvaluation<Bool>
-        { evaluate(key, .boolean, defaultValue) { $0.asBoolean() } }
+        { evaluate(key, .boolean, defaultValue, context) { $0.asBoolean() } }
 
         public func getStringEvaluation(key: String, defaultValue: String, context: (any EvaluationContext)?) throws
             -> ProviderEvaluation<String>
-        { evaluate(key, .string, defaultValue) { $0.asString() } }
+        { evaluate(key, .string, defaultValue, context) { $0.asString() } }
 
         public func getIntegerEvaluation(key: String, defaultValue: Int64, context: (any EvaluationContext)?) throws
             -> ProviderEvaluation<Int64>
-        { evaluate(key, .integer, defaultValue) { $0.asInteger() } }
+        { evaluate(key, .integer, defaultValue, context) { $0.asInteger() } }
 
         public func getDoubleEvaluation(key: String, defaultValue: Double, context: (any EvaluationContext)?) throws
             -> ProviderEvaluation<Double>
-        { evaluate(key, .float, defaultValue) { $0.asDouble() ?? $0.asInteger().map(Double.init) } }
+        { evaluate(key, .float, defaultValue, context) { $0.asDouble() ?? $0.asInteger().map(Double.init) } }
 
         public func getObjectEvaluation(key: String, defaultValue: Value, context: (any EvaluationContext)?) throws
             -> ProviderEvaluation<Value>
-        { evaluate(key, .object, defaultValue) { $0 } }
+        { evaluate(key, .object, defaultValue, context) { $0 } }
 
         private func evaluate<T>(
-            _ name: String, _ kind: FlagKind, _ fallback: T, _ convert: (Value) -> T?
+            _ name: String, _ kind: FlagKind, _ fallback: T, _ context: (any EvaluationContext)?,
+            _ convert: (Value) -> T?
         ) -> ProviderEvaluation<T> {
-            let found = flags.details(name, kind)
+            let found = flags.details(name, kind, context: context.map(flagContext))
             return ProviderEvaluation(
                 value: found.value.flatMap { convert(openFeatureValue($0)) } ?? fallback,
                 flagMetadata: found.metadata.compactMapValues(metadataValue), variant: found.variant,
@@ -86,7 +104,7 @@
         let name: String? = "quorate"
     }
 
-    private func reason(_ found: FlagEvaluation) -> Reason {
+    private func reason(_ found: Quorate.FlagEvaluation) -> Reason {
         switch found.reason {
         case "ERROR": .error
         case _ where found.source == .cache: .cached

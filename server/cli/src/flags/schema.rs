@@ -27,7 +27,7 @@ impl Retrieve for NoOthers {
 /// Reads a schema.
 ///
 /// Errors: why it is invalid.
-pub(super) fn read(schema: &[u8]) -> Result<Validator, String> {
+pub(crate) fn read(schema: &[u8]) -> Result<Validator, String> {
     let text = quorate_flags::text(schema).map_err(|problem| problem.to_string())?;
     let schema = serde_json::from_str(&text).map_err(|error| format!("not valid JSON: {error}"))?;
     jsonschema::options().with_retriever(NoOthers).build(&schema).map_err(|error| {

@@ -41,6 +41,7 @@ impl Config {
         }
 
         self.check_listeners()?;
+        self.check_devices()?;
         self.check_advertised()
     }
 
@@ -149,6 +150,26 @@ impl Config {
         }
 
         Ok(())
+    }
+
+    /// Checks that the tokens of devices are encrypted on their way.
+    fn check_devices(&self) -> Result<(), ConfigError> {
+        let address = &self.listen.devices;
+        let has_certificate = !self.devices.cert.as_os_str().is_empty();
+        if has_certificate == self.devices.key.as_os_str().is_empty() {
+            return fail("devices.cert and devices.key belong together; set both".into());
+        }
+        if address.is_empty()
+            || is_loopback(address)
+            || has_certificate
+            || self.devices.behind_proxy
+        {
+            return Ok(());
+        }
+        fail(format!(
+            "listen.devices is {address}, which others can reach in plain text; set devices.cert \
+             and devices.key, or devices.behind_proxy if a proxy does TLS"
+        ))
     }
 
     /// Checks that a listener on all addresses has an advertised address.

@@ -119,6 +119,12 @@ pub const KEYS: &[Key] = &[
         "health, metrics, the JSON read API and the web console",
     ),
     key(
+        "listen.devices",
+        Kind::Advertised,
+        "",
+        "settings and OFREP for devices on the internet, and nothing else; empty: off",
+    ),
+    key(
         "listen.http_names",
         Kind::Hosts,
         "",
@@ -433,6 +439,39 @@ pub const KEYS: &[Key] = &[
         "",
         "web pages that may read feature flags by OFREP, such as https://app.example; *: all. \
          Pages on this machine always may",
+    ),
+    key("devices.cert", Kind::Text, "", "certificate of listen.devices, with its chain (PEM)"),
+    key("devices.key", Kind::Text, "", "its private key (PEM, mode 0600)"),
+    key(
+        "devices.behind_proxy",
+        Kind::Flag,
+        "false",
+        "a proxy does TLS for listen.devices, so it needs no certificate",
+    ),
+    key(
+        "devices.origins",
+        Kind::Origins,
+        "",
+        "web pages that may use settings, and flags on listen.devices, such as \
+         https://app.example; *: all. Pages on this machine always may",
+    ),
+    key(
+        "devices.user_rate",
+        count("requests per second", 1, 1_000_000),
+        "20",
+        "requests of one user on listen.devices; those of five seconds may come at once",
+    ),
+    key(
+        "devices.total_rate",
+        count("requests per second", 1, 1_000_000),
+        "5000",
+        "requests of all users on listen.devices",
+    ),
+    key(
+        "devices.connections",
+        count("connections", 10, 1_000_000),
+        "20000",
+        "connections on listen.devices; each needs a file descriptor",
     ),
     key(
         "disk.reserve_bytes",

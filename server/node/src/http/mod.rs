@@ -9,13 +9,16 @@
 //! has an IP address or a name of this node are answered, so that no web page can reach it by DNS
 //! rebinding. Ids and zxids are strings in JSON.
 //!
-//! Not here: feature flags, which are the only part that other web pages may use
-//! (`flags/ofrep.rs`), the console with its own reads and its changes (`console/`), certificates
+//! Not here: feature flags and settings, which are the only parts that other web pages may use
+//! (`flags/ofrep.rs`, `settings/`), the listener for devices (`devices.rs`),
+//! the console with its own reads and its changes (`console/`), certificates
 //! (`server/common/src/tls/`), the connections themselves (`http/server.rs`).
 
 mod console;
+pub mod devices;
 pub mod flags;
 mod server;
+pub mod settings;
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -96,6 +99,9 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
         .route_layer(middleware::from_fn_with_state(service.clone(), check_certificate))
         .with_state(service.clone());
 
+    let settings = settings::router(context.clone())
+        .layer(middleware::from_fn_with_state(context.clone(), flags::origins::answer));
+
     Router::new()
         .route("/", get(index))
         .route("/commands", get(commands))
@@ -107,6 +113,7 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
         .route_layer(middleware::from_fn_with_state(service.clone(), check_certificate))
         // OFREP checks certificates itself, because its refusals have another form.
         .merge(ofrep::router(context))
+        .merge(settings)
         .layer(middleware::map_request(mark_forwarded))
         .layer(middleware::from_fn_with_state(service.clone(), check_host))
         .layer(middleware::from_fn(console::protect))

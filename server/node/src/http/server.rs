@@ -70,15 +70,27 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
 ) -> io::Result<()> {
     let Port { listener, tls_endpoint, meters, reserved } = port;
     let listener = Box::new(SystemListener::new(listener)?);
-    let mut accepted = pin!(listener::connections(
+    let accepted = listener::connections(
         listener,
         tls_endpoint,
         ApplicationProtocol::Http1,
         meters.clone(),
-        reserved
-    ));
+        reserved,
+    );
+    serve_accepted(accepted, (CONNECTIONS_MAX, meters), app, closing, info).await;
+    Ok(())
+}
 
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+/// As [`serve`], for connections that are accepted elsewhere, up to `limit` at a time.
+pub(crate) async fn serve_accepted<I: Clone + Send + Sync + 'static>(
+    accepted: impl futures::Stream<Item = io::Result<Accepted>>,
+    (limit, meters): (usize, Arc<Meters>),
+    app: Router,
+    closing: CancellationToken,
+    info: impl Fn(Caller) -> I,
+) {
+    let mut accepted = pin!(accepted);
+    let places = Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
     let mut tasks = JoinSet::new();
     loop {
         let next = tokio::select! { biased;
@@ -97,7 +109,7 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
                 meters.throttle(Bound::Connections);
                 tracing::warn!(
                     target: LOG_TARGET,
-                    limit = CONNECTIONS_MAX,
+                    limit,
                     "too many HTTP connections: a new one was closed"
                 );
             }
@@ -105,7 +117,6 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
     }
 
     while tasks.join_next().await.is_some() {}
-    Ok(())
 }
 
 async fn run<I: Clone + Send + Sync + 'static>(

@@ -21,11 +21,11 @@ use tokio_util::sync::CancellationToken;
 use super::{NodeContext, Seams, StartError};
 use crate::{
     cluster::{
-        admin::{self, credentials},
+        admin::{self, credentials, issuers},
         health,
         membership::{self, members::Admission},
     },
-    http::flags::Sets,
+    http::{flags::Sets, settings},
     node::identity::Identity,
     protocol::{
         AdapterServices,
@@ -46,6 +46,7 @@ use crate::{
     session::{
         connection_memory,
         deliver::{self, Delivery},
+        documents::Waiting,
         expiry::Expiry,
         handle::Connection,
         points::Points,
@@ -83,6 +84,12 @@ pub struct Active {
     pub relay: Arc<Relay>,
     /// Feature flags for OpenFeature clients.
     pub flags: Arc<Sets>,
+    /// Writes the settings of users.
+    pub settings: settings::Service,
+    /// The devices that wait for changes of settings.
+    pub waiting: Arc<Waiting>,
+    /// When the keys of a JWT's issuer were last fetched.
+    pub last_key_fetch: issuers::LastFetch,
     /// Alarms for operators: shown in the status as long as they apply.
     pub alarms: Mutex<Vec<String>>,
     /// The groups for which this node, as the leader, can't make a plan.
@@ -160,13 +167,10 @@ impl NodeContext {
             delivery,
             channels,
         } = self.create_write_path(node)?;
+        let waiting = delivery.waiting();
 
         // Steps 6 to 8: log, replication, apply.
-        let host = engine::host().map_err(StartError::Unusable)?;
-        if let Some(dir) = &self.options.compiled {
-            host.keep_compiled(Arc::new(engine::Compiled::new(self.seams.disk.clone(), dir)));
-        }
-        let recipes: Arc<dyn quorate_tree::recipe::Recipes> = Arc::new(host);
+        let recipes = self.start_engine()?;
         // Boxed, so that callers need no higher `recursion_limit` for its deeply nested type.
         let handle = Box::pin(self.open_consensus(&identity, delivery, recipes.clone())).await?;
 
@@ -220,6 +224,9 @@ impl NodeContext {
             identity,
             peers: handle.peers(),
             handle,
+            settings: settings::Service::new(native.clone(), closing.clone()),
+            waiting,
+            last_key_fetch: issuers::LastFetch::default(),
             native,
             zookeeper,
             registry,
@@ -245,6 +252,15 @@ impl NodeContext {
         self.set_notice(None);
         self.active.store(Some(Arc::new(active)));
         Ok(())
+    }
+
+    /// Starts the engine that runs recipes.
+    fn start_engine(&self) -> Result<Arc<dyn quorate_tree::recipe::Recipes>, StartError> {
+        let host = engine::host().map_err(StartError::Unusable)?;
+        if let Some(dir) = &self.options.compiled {
+            host.keep_compiled(Arc::new(engine::Compiled::new(self.seams.disk.clone(), dir)));
+        }
+        Ok(Arc::new(host))
     }
 
     /// Creates the log, and records that in the identity: from then on a missing log is damage.
@@ -422,6 +438,7 @@ impl NodeContext {
         tasks.spawn(self.fail_on_panic(send_progress(handle.clone(), watches.clone())));
         tasks.spawn(self.fail_on_panic(flags.clone().run()));
         tasks.spawn(self.fail_on_panic(credentials::run(context(), registry.clone())));
+        tasks.spawn(self.fail_on_panic(issuers::run(context())));
         tasks.spawn(fail_with_consensus(context(), handle.clone()));
     }
 }

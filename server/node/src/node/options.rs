@@ -55,6 +55,10 @@ pub struct NodeOptions {
     pub listen_peer: String,
     /// `host:port` to listen on for ZooKeeper's clients; empty: disabled.
     pub listen_zookeeper: String,
+    /// `host:port` to listen on for devices; empty: disabled.
+    pub listen_devices: String,
+    /// Limits and options of that listener.
+    pub devices: config::Devices,
     /// Limits and options of the ZooKeeper listener.
     pub zookeeper: zookeeper::Settings,
     /// The digest identity of the super user, to whom no ACL applies; `None`: there is none.
@@ -137,6 +141,8 @@ impl NodeOptions {
             listen_client: "127.0.0.1:0".into(),
             listen_peer: "127.0.0.1:0".into(),
             listen_zookeeper: String::new(),
+            listen_devices: String::new(),
+            devices: config::Devices::default(),
             zookeeper: zookeeper::Settings::default(),
             superuser: None,
             administrators: Administrators {
@@ -187,6 +193,8 @@ impl From<&Config> for NodeOptions {
             listen_client: listen.client.clone(),
             listen_peer: listen.peer.clone(),
             listen_zookeeper: listen.zookeeper.clone(),
+            listen_devices: listen.devices.clone(),
+            devices: config.devices.clone(),
             zookeeper: zookeeper_settings(&config.zookeeper),
             superuser: (!auth.super_digest.is_empty())
                 .then(|| quorate_model::Identity::new("digest", &auth.super_digest)),

@@ -293,7 +293,7 @@ impl Native {
         let services = &self.services;
         let now = Instant::now();
         if connection.is_expired(services.clock.wall_ms()) {
-            return Err(expired());
+            return Err(RequestError { code: connection.code_at_expiry(), ..expired() });
         }
         if frame.hello.is_some() {
             return Err(RequestError::new(

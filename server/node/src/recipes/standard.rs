@@ -14,4 +14,5 @@ pub const STANDARD: &[(&str, &[u8])] = &[
     ("counter", include_bytes!("../../../../plugins/recipes/counter/counter.wasm")),
     ("group", include_bytes!("../../../../plugins/recipes/group/group.wasm")),
     ("assignment", include_bytes!("../../../../plugins/recipes/assignment/assignment.wasm")),
+    ("settings", include_bytes!("../../../../plugins/recipes/settings/settings.wasm")),
 ];

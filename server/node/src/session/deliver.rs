@@ -15,11 +15,12 @@ use std::sync::{Arc, atomic::Ordering};
 use parking_lot::Mutex;
 use quorate_model::{Code, SessionId, Zxid};
 use quorate_raft::Deliver;
-use quorate_tree::{Applied, OriginReply, SessionNews, State, Verdict, access::TOKEN};
+use quorate_tree::{Applied, OriginReply, SessionNews, State, Verdict};
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    expiry::Expiry, handle::Connection, outbox::Out, registry::Registry, watches::Watches,
+    documents::Waiting, expiry::Expiry, handle::Connection, outbox::Out, registry::Registry,
+    watches::Watches,
 };
 use crate::{replication::propose::Ticks, session::points::Points};
 
@@ -50,6 +51,7 @@ pub struct Delivery {
     dirty: Vec<Arc<Connection>>,
     concerned: mpsc::UnboundedSender<Vec<Arc<Connection>>>,
     flags: watch::Sender<FlagChanges>,
+    waiting: Arc<Waiting>,
 }
 
 impl Delivery {
@@ -64,7 +66,23 @@ impl Delivery {
         concerned: mpsc::UnboundedSender<Vec<Arc<Connection>>>,
         flags: watch::Sender<FlagChanges>,
     ) -> Self {
-        Self { registry, watches, expiry, ticks, points, dirty: Vec::new(), concerned, flags }
+        let waiting = Arc::default();
+        Self {
+            registry,
+            watches,
+            expiry,
+            ticks,
+            points,
+            dirty: Vec::new(),
+            concerned,
+            flags,
+            waiting,
+        }
+    }
+
+    /// Returns the devices that it wakes when their settings change.
+    pub fn waiting(&self) -> Arc<Waiting> {
+        self.waiting.clone()
     }
 
     fn report_flags(&self, zxid: Zxid, credentials_changed: bool) {
@@ -120,8 +138,7 @@ impl Delivery {
     fn close_revoked(&self, state: &State) {
         for connection in self.registry.connections() {
             let logged = connection.logged();
-            let mut tokens = logged.iter().filter(|identity| identity.scheme == TOKEN);
-            if tokens.any(|identity| !state.access().is_valid(identity, state.wall_ms())) {
+            if logged.iter().any(|identity| state.access().is_revoked(identity, state.wall_ms())) {
                 connection.close_unauthenticated("the token was revoked; connect with another one");
             }
         }
@@ -266,6 +283,8 @@ impl Deliver for Delivery {
             self.report_flags(applied.zxid, applied.access_changed);
         }
 
+        self.waiting.applied(&applied);
+
         let mut granted = false;
         let reply = applied
             .reply
@@ -347,6 +366,7 @@ impl Deliver for Delivery {
         self.expiry.installed(state);
         self.close_revoked(state);
         self.report_flags(state.last_zxid(), true);
+        self.waiting.wake_all(state.last_zxid());
 
         // Events first, as with an entry: no reply may leave before the events that the client has
         // missed.

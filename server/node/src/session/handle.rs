@@ -323,11 +323,19 @@ impl Connection {
         self.is_expired(wall_ms)
     }
 
+    /// Returns the code with which the connection is closed when its credentials end. JWTs are
+    /// short-lived, so their clients are asked to connect again, and keep their session with a new
+    /// one.
+    pub fn code_at_expiry(&self) -> Code {
+        let has_jwt = self.logged().iter().any(|identity| identity.scheme == access::JWT);
+        if has_jwt { Code::Closing } else { Code::AuthFailed }
+    }
+
     /// Closes the connection, because its credentials are no longer valid.
     pub fn close_unauthenticated(&self, why: &str) {
         let event = audit::Event::AuthFailed;
         self.audit(event, "connection", "", Some(Code::AuthFailed), Zxid(0));
-        self.outbox.close(Code::AuthFailed, why);
+        self.outbox.close(self.code_at_expiry(), why);
         self.wake();
     }
 

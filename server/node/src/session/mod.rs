@@ -13,6 +13,7 @@
 
 pub mod connection_memory;
 pub mod deliver;
+pub mod documents;
 pub mod expiry;
 pub mod handle;
 mod missed;

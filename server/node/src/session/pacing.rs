@@ -20,7 +20,10 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_model::{Identity, SessionId};
-use quorate_tree::{access::TOKEN, recipe::RUN_FUEL};
+use quorate_tree::{
+    access::{JWT, TOKEN},
+    recipe::RUN_FUEL,
+};
 use tokio::time::Instant;
 
 use super::pending::PendingWrites;
@@ -71,7 +74,7 @@ impl Pacing {
     /// invent any number.
     pub(super) fn client(&self, identities: &[Identity]) -> Arc<Client> {
         let counts =
-            |identity: &&Identity| matches!(identity.scheme.as_str(), "ip" | "x509" | TOKEN);
+            |identity: &&Identity| matches!(identity.scheme.as_str(), "ip" | "x509" | JWT | TOKEN);
         let mut key: Vec<Identity> = identities.iter().filter(counts).cloned().collect();
         key.sort_unstable();
 

@@ -120,6 +120,10 @@ async fn no_command_stops_nodes_of_05db317() -> Result<()> {
             let refused = error_of(&cluster, dir.path(), line)?;
             ensure!(refused.contains("no isolated namespaces and no grants by name"), "{refused}");
         }
+        for line in ["access issuer rm shop", "token create app --grant evaluate:/flags/app"] {
+            let refused = error_of(&cluster, dir.path(), line)?;
+            ensure!(refused.contains("no issuers of JWTs and no grants for devices"), "{refused}");
+        }
     }
 
     let check = String::from_utf8(run(&cluster, dir.path(), "check")?.stdout)?;

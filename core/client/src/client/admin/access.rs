@@ -19,7 +19,7 @@ use quorate_proto::{
 use tonic::{Response, Status};
 
 pub use quorate_proto::v1::{
-    CreateTokenReply, Holder, ListAccessReply, TestAccessReply, Token, WhoAmIReply,
+    CreateTokenReply, Holder, Issuer, ListAccessReply, TestAccessReply, Token, WhoAmIReply,
 };
 
 use super::{Admin, error_of, lock};
@@ -183,6 +183,21 @@ impl Admin {
     /// Errors: `NotFound`; `Conflict` if no identity could manage access any more.
     pub async fn revoke_token(&self, name: &str) -> Result<Zxid> {
         self.change_access(Change::RevokeToken(name.into())).await
+    }
+
+    /// Accepts the JWTs of an issuer, or replaces the issuer with this name.
+    ///
+    /// Errors: `BadArguments` if it has no usable keys; `Conflict` if another one has the same
+    /// `iss` and `aud`.
+    pub async fn add_issuer(&self, issuer: Issuer) -> Result<Zxid> {
+        self.change_access(Change::AddIssuer(issuer)).await
+    }
+
+    /// Removes an issuer with the grants of its users. Its tokens stop working at once.
+    ///
+    /// Errors: `NotFound`.
+    pub async fn remove_issuer(&self, name: &str) -> Result<Zxid> {
+        self.change_access(Change::RemoveIssuer(name.into())).await
     }
 
     /// Returns the last entries of the audit log of the node that answers, as JSON; `last` of 0

@@ -1,6 +1,6 @@
 //! The content of a snapshot: the facts of the state, its sessions, its znodes, its history, from
-//! version 2 on the records of recipes, and from version 4 on grants, roles and tokens, in this
-//! order.
+//! version 2 on the records of recipes, and from version 4 on grants, roles and tokens, and
+//! from version 5 on the issuers of JWTs, in this order.
 //!
 //! Writing and reading are side by side, field for field. Znodes come in the order of a walk (each
 //! before its children, siblings by name) with their depth and name only, so that the reader builds
@@ -20,7 +20,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    SnapshotError, VERSION, VERSION_FIRST, VERSION_MIGRATIONS, VERSION_RECIPES,
+    SnapshotError, VERSION, VERSION_FIRST, VERSION_GRANTS, VERSION_MIGRATIONS, VERSION_RECIPES,
     block::{BlockReader, BlockWriter},
 };
 use crate::{
@@ -34,7 +34,7 @@ use crate::{
     state::{Meta, State},
     types::{applied::Change, recipe::HOOK_PORTION, trust::KEYS_MAX},
     znodes::{
-        access::{Access, Callers, Holding, Token},
+        access::{Access, Callers, Holding, Issuer, Token},
         acl::AclList,
         history::{self, History},
         session::{Recorded, RecordedBody, Session, Sessions, decode},
@@ -66,8 +66,11 @@ struct Writer<'a, 'b> {
 
 /// Returns the oldest version of the format that can represent this state.
 pub(super) fn version_of(state: &State) -> u32 {
-    if !state.access.is_empty() {
+    if state.access.issuers().len() > 0 {
         return VERSION;
+    }
+    if !state.access.is_empty() {
+        return VERSION_GRANTS;
     }
     if state.recipe_state.keys().len() > 0
         || state.recipe_state.instances().any(|(_, instance)| instance.migration.is_some())
@@ -109,7 +112,7 @@ pub(super) fn write(state: &State, version: u32, out: &mut BlockWriter<'_>) -> i
     if version >= 2 {
         writer.recipe_state(&state.recipe_state, version)?;
     }
-    if version >= 4 { writer.access(&state.access) } else { Ok(()) }
+    if version >= 4 { writer.access(&state.access, version) } else { Ok(()) }
 }
 
 impl Writer<'_, '_> {
@@ -280,12 +283,16 @@ impl Writer<'_, '_> {
 }
 
 impl Writer<'_, '_> {
-    fn access(&mut self, access: &Access) -> io::Result<()> {
+    fn access(&mut self, access: &Access, version: u32) -> io::Result<()> {
         self.out.bytes(&[access.is_required().into()])?;
         self.out.number(access.holders().len() as u64)?;
         access.holders().try_for_each(|holder| self.record(&holder))?;
         self.out.number(access.tokens().len() as u64)?;
-        access.tokens().try_for_each(|token| self.record(&token))
+        access.tokens().try_for_each(|token| self.record(&token))?;
+        if version >= 5 {
+            self.out.number(access.issuers().len() as u64)?;
+        }
+        access.issuers().try_for_each(|issuer| self.record(&issuer))
     }
 
     fn migration(&mut self, migration: Option<&Migration>) -> io::Result<()> {
@@ -780,6 +787,12 @@ impl Reader<'_, '_> {
                 return Err(invalid(format!("token {name} occurs twice")));
             }
             access.set_token(&name, Some(token));
+        }
+
+        let issuers = if self.input.version >= 5 { self.input.number()? } else { 0 };
+        for _ in 0..issuers {
+            let (name, issuer): (String, Issuer) = self.record("issuer")?;
+            access.set_issuer(&name, Some(issuer));
         }
         Ok(access)
     }

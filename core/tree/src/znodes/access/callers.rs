@@ -76,8 +76,7 @@ impl Access {
 
         let is_unrestricted =
             !self.is_required() || identities.iter().any(|identity| identity.scheme == "super");
-        let holdings =
-            (!is_unrestricted).then(|| self.holdings(&identities).into_iter().cloned().collect());
+        let holdings = (!is_unrestricted).then(|| self.holdings(&identities).into_vec());
         Ok(Rights { identities, holdings, until_ms })
     }
 }

@@ -12,7 +12,7 @@ use quorate_model::{
     limits,
 };
 
-use super::{Access, Holding, Permissions, ROLE, TOKEN, Token};
+use super::{Access, Holding, JWT, Permissions, ROLE, TOKEN, Token, issuer_and_subject};
 use crate::{
     types::{
         access::{AccessOrder, NAME_MAX_BYTES, is_name},
@@ -123,6 +123,9 @@ impl Access {
                 };
                 self.create_token(name, token, grants, wall_ms)?;
             }
+            AccessOrder::PutIssuer { name, issuer } => self.put_issuer(name, issuer)?,
+            AccessOrder::RemoveIssuer { name } => self.remove_issuer(name)?,
+            AccessOrder::RenewKeys { name, url, keys } => self.renew_keys(name, url, keys)?,
             AccessOrder::RevokeToken { token: name } => {
                 if self.token(name).is_none() {
                     let text = format!("there is no token {name}; `quorate token ls` shows them");
@@ -269,6 +272,7 @@ impl Access {
         let identity = canonical(identity)?;
         match identity.scheme.as_str() {
             ROLE => self.known_role(&identity.id)?,
+            JWT => self.known_issuer(issuer_and_subject(&identity).map_or("", |(name, _)| name))?,
             TOKEN if self.token(&identity.id).is_none() => {
                 let text = format!(
                     "there is no token {0}; make it with `quorate token create {0}`",
@@ -338,6 +342,10 @@ fn canonical(identity: &Identity) -> Result<Identity, Failure> {
                 "a digest identity is digest:USER:HASH, as `quorate whoami --auth \
                  digest:USER:PASSWORD` shows it",
             )),
+        },
+        JWT => match issuer_and_subject(identity) {
+            Some((_, subject)) if !subject.is_empty() => Ok(identity.clone()),
+            _ => wrong("jwt:ISSUER:SUBJECT, or jwt:ISSUER:* for all its users"),
         },
         "world" if id == "anyone" => Ok(identity.clone()),
         "world" => wrong("world:anyone"),

@@ -7,8 +7,8 @@ use quorate_model::{Acl, Code, Create, Identity, Read, SessionId, Write, access:
 
 use super::*;
 use crate::{
-    Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_PLANNING, Origin, OriginReply, Subject,
-    state::apply::tests::Bench, state::snapshot,
+    Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_ISSUERS, FEATURE_LEVEL_PLANNING, Origin, OriginReply,
+    Subject, state::apply::tests::Bench, state::snapshot,
 };
 
 fn identity(text: &str) -> Identity {
@@ -356,4 +356,76 @@ fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
     order(&mut access, revoke("ip:192.168.0.1", &["read:/own"]));
     assert_eq!(access.0.blocks, BTreeMap::from([((true, 8), 1)]));
     assert_eq!(access.invariants(), Ok(()));
+}
+
+/// Returns the order for an issuer that takes this many bytes.
+fn issuer(name: &str, bytes: usize) -> AccessOrder {
+    let issuer = Issuer {
+        issuer: name.into(),
+        audience: "q".into(),
+        keys: "k".repeat(bytes - name.len() - 6),
+        url: String::new(),
+        ca: String::new(),
+        claims: Vec::new(),
+    };
+    AccessOrder::PutIssuer { name: name.into(), issuer }
+}
+
+#[test]
+fn issuers_their_users_and_the_grants_of_devices_need_their_level() {
+    let user = || identity("jwt:shop:*");
+    for order in [
+        issuer("shop", 100),
+        AccessOrder::RemoveIssuer { name: "shop".into() },
+        AccessOrder::RenewKeys { name: "shop".into(), url: String::new(), keys: String::new() },
+        grant("jwt:shop:*", &["read"]),
+        revoke("jwt:shop:*", &["read"]),
+        AccessOrder::Give { role: "r".into(), to: user() },
+        AccessOrder::Take { role: "r".into(), from: user() },
+        grant("x509:CN=a", &["read", "settings:notes"]),
+        revoke("x509:CN=a", &["evaluate:/flags"]),
+        AccessOrder::CreateRole { role: "r".into(), grants: grants(&["settings:notes"]) },
+        token("phone", 1, &["lock:a", "evaluate:/flags"], None),
+    ] {
+        let body = Body::Access { order, by: [].into(), origin: Origin::default() };
+        assert_eq!(body.feature_level(), 8, "{body:?}");
+    }
+}
+
+#[test]
+fn issuers_are_limited_and_take_their_grants_with_them() {
+    let mut bench = Bench::at_level(FEATURE_LEVEL_ISSUERS);
+    let code = |result: Result<(), (Code, String)>| result.map_err(|(code, _)| code);
+    assert_eq!(code(bench.order(grant("jwt:shop:*", &["read"]))), Err(Code::NotFound));
+
+    assert_eq!(code(bench.order(issuer("shop", 65_537))), Err(Code::LimitExceeded));
+    bench.order(issuer("shop", 65_536)).expect("it fits");
+    bench.order(issuer("shop", 100)).expect("it is replaced");
+    for number in 1..64 {
+        bench.order(issuer(&format!("other-{number}"), 100)).expect("it fits");
+    }
+    assert_eq!(code(bench.order(issuer("one-more", 100))), Err(Code::LimitExceeded));
+
+    bench.order(grant("jwt:shop:*", &["settings:notes/{subject}"])).expect("new");
+    let reaches = |bench: &Bench, user: &str, path: &str| {
+        bench.state.access().grants(&[identity(user)], Permission::Settings, path)
+    };
+    assert!(reaches(&bench, "jwt:shop:ann", "/notes/ann"));
+    assert!(!reaches(&bench, "jwt:shop:ann", "/notes/anna"));
+    assert!(!reaches(&bench, "jwt:other-1:ann", "/notes/ann"));
+
+    bench.order(AccessOrder::RemoveIssuer { name: "shop".into() }).expect("it exists");
+    bench.order(issuer("shop", 100)).expect("it fits again");
+    assert!(!reaches(&bench, "jwt:shop:ann", "/notes/ann"));
+}
+
+#[test]
+fn a_namespace_gives_no_settings_of_an_app_that_is_named_like_its_path() {
+    let holding = Holding {
+        grants: [("team".into(), Permissions(Permissions::bit(Permission::Namespace)))].into(),
+        roles: BTreeSet::new(),
+    };
+    let path = format!("{}/team", namespace::NAMESPACES_ROOT);
+    assert!(holding.allows(Permission::Write, &path));
+    assert!(!holding.allows(Permission::Settings, &path));
 }

@@ -25,14 +25,17 @@ use quorate_model::{
 use quorate_proto::v1;
 use quorate_tree::{
     Access, AccessOrder, Body, Origin, OriginReply, View,
-    access::{Holding, ROLE, TOKEN, named},
+    access::{Holding, Issuer, JWT, ROLE, TOKEN, issuer_and_subject, named},
     command::encode_body,
 };
 use sha2::{Digest as _, Sha256};
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 use tonic::{Request, Response, Status};
 
-use super::service::{about, status};
+use super::{
+    issuers,
+    service::{about, status},
+};
 use crate::{
     node::{Active, NodeContext},
     session::tokens,
@@ -57,9 +60,23 @@ pub struct Requester {
     pub identities: Arc<[Identity]>,
     /// Whether this node's configuration or socket lets the sender administrate without a grant.
     pub is_administrator: bool,
+    /// When the first of its tokens expires, in ms since the Unix epoch; `u64::MAX`: never.
+    pub expires_ms: u64,
 }
 
 impl Requester {
+    /// Checks that its tokens are still valid.
+    ///
+    /// Errors: `AuthFailed`.
+    pub fn check_credentials(&self, access: &Access, wall_ms: u64) -> Result<(), RequestError> {
+        let is_revoked = |identity| access.is_revoked(identity, wall_ms);
+        if wall_ms < self.expires_ms && !self.logged.iter().any(is_revoked) {
+            return Ok(());
+        }
+        let text = "the token was revoked or has expired; connect with another one";
+        Err(RequestError::new(Code::AuthFailed, text))
+    }
+
     /// Returns the identities for a command in the log. This node vouches for clients that its
     /// configuration lets administrate, by adding the super user's identity.
     fn by(&self) -> Arc<[Identity]> {
@@ -80,12 +97,27 @@ pub async fn requester(
     let wall_ms = context.seams().clock.wall_ms();
     let mut logged = caller.identities()?;
     check_certificate(context, caller)?;
+    if caller.is_device() && headers.get_all(AUTHORIZATION).iter().count() > 1 {
+        return Err(RequestError::new(Code::AuthFailed, "a device sends one token"));
+    }
+
+    let mut expires_ms = u64::MAX;
     for value in headers.get_all(AUTHORIZATION) {
         logged.push(match credential(value)? {
+            Credential::Digest(_) if caller.is_device() => {
+                return Err(RequestError::new(Code::AuthFailed, "only tokens are accepted here"));
+            }
             Credential::Digest(secret) => of_credential("digest", &secret)?,
             Credential::Token(secret) => {
                 let active = context.require_active()?;
-                tokens::authenticate(&active.reader, secret.as_bytes(), wall_ms).await?.identity
+                let secret = secret.as_bytes();
+                let mut known = tokens::authenticate(&active.reader, secret, wall_ms).await;
+                if known.is_err() && issuers::renew_for(&active, secret).await {
+                    known = tokens::authenticate(&active.reader, secret, wall_ms).await;
+                }
+                let known = known?;
+                expires_ms = expires_ms.min(known.expires_ms);
+                known.identity
             }
         });
     }
@@ -106,7 +138,8 @@ pub async fn requester(
     } else {
         options.administrators.include(caller, &identities)
     };
-    Ok(Requester { logged, identities, is_administrator })
+    let is_administrator = is_administrator && !caller.is_device();
+    Ok(Requester { logged, identities, is_administrator, expires_ms })
 }
 
 /// Checks whether the certificate of an open connection, if it has one, is still valid.
@@ -208,7 +241,7 @@ fn check_size(order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), RequestEr
 }
 
 /// Proposes a change and waits until it is applied.
-async fn carry_out(
+pub(super) async fn carry_out(
     active: &Active,
     order: AccessOrder,
     by: Arc<[Identity]>,
@@ -336,6 +369,14 @@ fn change_of(
             let text = format!("take role {role} {}", quorate_common::audit::without_secret(&from));
             (AccessOrder::Take { role, from }, text)
         }
+        Change::AddIssuer(v1::Issuer { name, issuer, audience, keys, url, ca, claims }) => {
+            let text = format!("add issuer {name} {issuer}");
+            let issuer = Issuer { issuer, audience, keys, url, ca, claims };
+            (AccessOrder::PutIssuer { name, issuer }, text)
+        }
+        Change::RemoveIssuer(name) => {
+            (AccessOrder::RemoveIssuer { name: name.clone() }, format!("remove issuer {name}"))
+        }
         Change::RevokeToken(token) => {
             (AccessOrder::RevokeToken { token: token.clone() }, format!("revoke token {token}"))
         }
@@ -345,7 +386,10 @@ fn change_of(
 /// Returns the grants and roles of identities, including the grants of the roles.
 fn all_of(access: &Access, identities: &[Identity]) -> (Vec<v1::Grant>, Vec<String>) {
     let anyone = Identity::new("world", "anyone");
-    let holders = identities.iter().chain([&anyone]);
+    let issuers = identities.iter().filter_map(issuer_and_subject);
+    let all_users: Vec<_> =
+        issuers.map(|(name, _)| Identity::new(JWT, format!("{name}:*"))).collect();
+    let holders = identities.iter().chain([&anyone]).chain(&all_users);
     let own: Vec<&Holding> = holders.filter_map(|identity| access.holding(identity)).collect();
     let mut roles: Vec<String> =
         own.iter().flat_map(|holding| holding.roles()).map(str::to_owned).collect();
@@ -464,6 +508,7 @@ impl v1::access_server::Access for AccessService {
             grants_required: access.is_required(),
             holders,
             tokens,
+            issuers: access.issuers().map(issuers::message_of).collect(),
         }))
     }
 
@@ -473,7 +518,10 @@ impl v1::access_server::Access for AccessService {
     ) -> Answer<v1::ChangeAccessReply> {
         let (_, extensions, v1::ChangeAccessRequest { change }) = request.into_parts();
         let change = change.ok_or_else(|| status(missing("the change")))?;
-        let (order, text) = change_of(change).map_err(status)?;
+        let (mut order, text) = change_of(change).map_err(status)?;
+        if let AccessOrder::PutIssuer { issuer, .. } = &mut order {
+            issuers::load_keys(issuer).await.map_err(status)?;
+        }
 
         if let AccessOrder::Require(required) = order
             && let Some(set) = self.context.options().grants_required

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_tree::access::TOKEN;
+use quorate_tree::access::{JWT, TOKEN};
 use tokio::time::Instant;
 
 use crate::{
@@ -78,7 +78,8 @@ async fn close_revoked(active: &Active, wall_ms: u64) {
     let mut holders = Vec::new();
     for connection in active.registry.connections() {
         let logged = connection.logged();
-        if logged.iter().any(|identity| identity.scheme == TOKEN) && !connection.outbox.is_closed()
+        if logged.iter().any(|identity| [TOKEN, JWT].contains(&&*identity.scheme))
+            && !connection.outbox.is_closed()
         {
             holders.push((connection, logged));
         }
@@ -90,10 +91,7 @@ async fn close_revoked(active: &Active, wall_ms: u64) {
     // The view is taken after the identities, so that it knows all of their tokens.
     let Ok(view) = active.reader.view(Instant::now() + EVERY).await else { return };
     for (connection, logged) in holders {
-        if logged
-            .iter()
-            .any(|identity| identity.scheme == TOKEN && !view.access().is_valid(identity, wall_ms))
-        {
+        if logged.iter().any(|identity| view.access().is_revoked(identity, wall_ms)) {
             connection.close_unauthenticated("the token was revoked; connect with another one");
         }
     }

@@ -6,6 +6,7 @@ pub mod credentials;
 mod debug;
 pub mod guard;
 pub(crate) mod host_check;
+pub mod issuers;
 mod log_stream;
 mod namespaces;
 pub mod recipes;

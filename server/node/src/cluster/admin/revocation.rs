@@ -23,8 +23,8 @@ use futures::{
 };
 use hyper::body::{Body as _, Frame};
 use quorate_common::{auth::Caller, error::RequestError};
-use quorate_model::{Code, access::Permission};
-use quorate_tree::access::TOKEN;
+use quorate_model::access::Permission;
+use quorate_tree::access::{JWT, TOKEN};
 use tokio::time::{Instant, timeout};
 use tonic::{Status, body::Body};
 
@@ -101,20 +101,14 @@ impl Permit {
         let Self { context, caller, sender, permission, .. } = self;
         check_certificate(context, caller)?;
 
-        let tokens: Vec<_> =
-            sender.logged.iter().filter(|identity| identity.scheme == TOKEN).collect();
-        if sender.is_administrator && tokens.is_empty() {
+        let has_token =
+            sender.logged.iter().any(|identity| [TOKEN, JWT].contains(&&*identity.scheme));
+        if sender.is_administrator && !has_token {
             return Ok(());
         }
 
         let view = context.require_active()?.reader.view(Instant::now() + VIEW_DEADLINE).await?;
-        let wall_ms = context.seams().clock.wall_ms();
-        if tokens.iter().any(|token| !view.access().is_valid(token, wall_ms)) {
-            return Err(RequestError::new(
-                Code::AuthFailed,
-                "the token was revoked or has expired; connect with another one",
-            ));
-        }
+        sender.check_credentials(view.access(), context.seams().clock.wall_ms())?;
         if !sender.is_administrator && !view.access().allows(&sender.identities, *permission, "/") {
             return Err(context.options().administrators.refusal(&sender.identities, *permission));
         }

@@ -10,8 +10,8 @@ use futures::future::join_all;
 use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_tree::{
-    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_NAMES,
-    FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply,
+    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_ISSUERS,
+    FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -93,6 +93,7 @@ fn feature_name(level: u32) -> String {
         FEATURE_LEVEL_GRANTS => "grants".into(),
         FEATURE_LEVEL_BOUNDED_HOOKS => "support for recipes that import `budget`".into(),
         FEATURE_LEVEL_NAMES => "isolated namespaces and no grants by name".into(),
+        FEATURE_LEVEL_ISSUERS => "issuers of JWTs and no grants for devices".into(),
         other => format!("feature level {other}"),
     }
 }

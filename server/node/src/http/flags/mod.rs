@@ -10,7 +10,7 @@
 //! replicated state.
 
 pub mod ofrep;
-mod origins;
+pub(super) mod origins;
 mod reading;
 mod sync;
 

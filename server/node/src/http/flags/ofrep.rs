@@ -3,8 +3,10 @@
 //!
 //! `POST /flags/{set}/ofrep/v1/evaluate/flags/{key}` evaluates one flag, without the key all of
 //! them, with an ETag by which a client learns that nothing has changed for it. Without
-//! `/flags/{set}`, the only set is used. A request needs the same permissions as reading the set's
-//! znode. Not here: OFREP's optional parts (its configuration endpoint, event streams).
+//! `/flags/{set}`, the only set is used. A request needs the permission `evaluate` or `read` for
+//! the set's znode, and its ACL. Claims of a JWT can replace fields of the context.
+//!
+//! Not here: OFREP's optional parts (its configuration endpoint, event streams).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -38,12 +40,16 @@ const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Returns the routes, for a router of any state.
 pub fn router<S: Clone + Send + Sync + 'static>(node: Arc<NodeContext>) -> Router<S> {
+    routes(node.clone()).layer(middleware::from_fn_with_state(node, origins::answer))
+}
+
+/// Returns the routes without the headers for web pages.
+pub(crate) fn routes<S: Clone + Send + Sync + 'static>(node: Arc<NodeContext>) -> Router<S> {
     Router::new()
         .route("/flags/{set}/ofrep/v1/evaluate/flags", post(evaluate))
         .route("/flags/{set}/ofrep/v1/evaluate/flags/{*key}", post(evaluate))
         .route("/ofrep/v1/evaluate/flags", post(evaluate))
         .route("/ofrep/v1/evaluate/flags/{*key}", post(evaluate))
-        .layer(middleware::from_fn_with_state(node.clone(), origins::answer))
         .with_state(node)
 }
 
@@ -139,7 +145,14 @@ async fn answer(
     body: Body,
 ) -> Result<String, Refused> {
     let mut reading = Reading::begin(node, caller, headers, set, "ofrep").await?;
-    let context = context(body).await?;
+    let mut context = context(body).await?;
+    for (field, claim) in reading.fixed_context(headers) {
+        match claim {
+            Some(claim) => context.insert(field, claim),
+            None => context.remove(&field),
+        };
+    }
+    let context = Context::from(context);
 
     // A request whose client leaves while it waits here is never evaluated.
     let evaluations = node.require_active()?.flags.evaluations.clone();
@@ -169,7 +182,7 @@ async fn answer(
 }
 
 /// Parses the evaluation context in the body of a request.
-async fn context(body: Body) -> Result<Context, Refused> {
+async fn context(body: Body) -> Result<Map<String, Value>, Refused> {
     let timeout_error = |_| Refused::context("the request did not arrive within 10 s".into());
     let read = timeout(REQUEST_DEADLINE, to_bytes(body, REQUEST_MAX_BYTES))
         .await
@@ -184,8 +197,8 @@ async fn context(body: Body) -> Result<Context, Refused> {
     let mut request: Map<String, Value> = serde_json::from_slice(&body)
         .map_err(|error| Refused::context(format!("{form}: {error}")))?;
     match request.remove("context") {
-        Some(Value::Object(context)) => Ok(context.into()),
-        None | Some(Value::Null) => Ok(Context::default()),
+        Some(Value::Object(context)) => Ok(context),
+        None | Some(Value::Null) => Ok(Map::new()),
         Some(_) => Err(Refused::context(form.into())),
     }
 }

@@ -1,17 +1,19 @@
-//! CORS for OFREP: which web pages may read flags.
+//! CORS for OFREP and settings: which web pages may use them.
 //!
-//! Pages on this machine and those in `flags.origins` may. Browsers send no cookies and no
+//! Pages on this machine and those in `flags.origins` may, or for settings and on the listener for
+//! devices those in `devices.origins`. Browsers send no cookies and no
 //! certificates of their own here: a page sends a token, or has the permissions of its user's
 //! address. Not here: any other path of the HTTP port.
 
 use std::sync::Arc;
 
 use axum::{
-    extract::{Request, State},
+    extract::{ConnectInfo, Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use quorate_common::auth::Caller;
 
 use crate::node::NodeContext;
 
@@ -20,21 +22,32 @@ use crate::node::NodeContext;
 const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 
 /// Answers preflight requests, and adds the headers of CORS to the other responses.
-pub(super) async fn answer(
+pub(crate) async fn answer(
     State(context): State<Arc<NodeContext>>,
     request: Request,
     next: Next,
 ) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_preflight = request.method() == Method::OPTIONS;
-    let allowed = origin.filter(|origin| may_read(origin, &context.options().flag_origins));
+    let requested = request.headers().get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
+    let caller = request.extensions().get::<ConnectInfo<Caller>>();
+    let is_for_devices = request.uri().path().starts_with("/v1/settings/")
+        || caller.is_some_and(|caller| caller.is_device());
+    let (listed, what, key) = if is_for_devices {
+        (&context.options().devices.origins, "use settings and flags", "devices.origins")
+    } else {
+        (&context.options().flag_origins, "read flags", "flags.origins")
+    };
+    let allowed = origin.filter(|origin| may_read(origin, listed));
 
     let mut response = match (is_preflight, &allowed) {
         (false, _) => next.run(request).await,
         (true, Some(_)) => StatusCode::NO_CONTENT.into_response(),
         (true, None) => {
-            let text = "pages of this origin may not read flags here; add it to flags.origins in \
-                the node's configuration\n";
+            let text = format!(
+                "pages of this origin may not {what} here; add it to {key} in the node's \
+                 configuration\n"
+            );
             (StatusCode::FORBIDDEN, text).into_response()
         }
     };
@@ -42,21 +55,26 @@ pub(super) async fn answer(
     let headers = response.headers_mut();
     headers.append(header::VARY, HeaderValue::from_static("origin"));
     if let Some(origin) = allowed {
-        allow(headers, origin, is_preflight);
+        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        if is_preflight {
+            allow_request(headers, requested);
+        } else {
+            headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("etag"));
+        }
     }
     response
 }
 
-fn allow(headers: &mut HeaderMap, origin: HeaderValue, is_preflight: bool) {
-    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    if is_preflight {
-        let allowed = HeaderValue::from_static("authorization, content-type, if-none-match");
-        headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, allowed);
-        headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
-        headers.insert(header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE);
-    } else {
-        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("etag"));
+/// Allows the headers that the page asks for, because libraries for tracing add their own.
+fn allow_request(headers: &mut HeaderMap, requested: Option<HeaderValue>) {
+    let usual = HeaderValue::from_static("authorization, content-type, if-none-match");
+    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, usual);
+    if let Some(requested) = requested {
+        headers.append(header::ACCESS_CONTROL_ALLOW_HEADERS, requested);
     }
+    headers.append(header::VARY, header::ACCESS_CONTROL_REQUEST_HEADERS.into());
+    headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
+    headers.insert(header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE);
 }
 
 /// Whether pages of this origin may read flags.

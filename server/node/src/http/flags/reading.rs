@@ -9,13 +9,17 @@
 use std::{sync::Arc, time::Duration};
 
 use http::HeaderMap;
-use quorate_common::{access::explain, audit, auth::Caller, error::RequestError};
+use quorate_common::{access::explain, audit, auth::Caller, error::RequestError, jwt::Jwt};
 use quorate_flags::{FLAGS_ROOT, SET_NAME_RULE, is_set_name};
-use quorate_model::{Code, Identity, Permissions, Read, Stat, Zxid};
+use quorate_model::{
+    Code, Identity, Permissions, Read, Stat, Zxid,
+    access::{Grant, Permission},
+};
 use quorate_tree::{
     Subject, View,
-    access::{TOKEN, needs_of_read},
+    access::{issuer_and_subject, needs_of_read},
 };
+use serde_json::Value;
 use tokio::{
     sync::{OwnedSemaphorePermit, watch},
     time::{Instant, sleep, timeout},
@@ -23,7 +27,7 @@ use tokio::{
 
 use super::{Document, Sets, Version, super_user};
 use crate::{
-    cluster::admin::access::{Requester, requester},
+    cluster::admin::access::{Requester, credentials, requester},
     node::NodeContext,
 };
 
@@ -44,6 +48,8 @@ pub(super) struct Reading {
     path: String,
     versions: watch::Receiver<Version>,
     sent: Option<Arc<Document>>,
+    /// The claims that the issuer of its JWT fixes.
+    fixed_claims: Vec<String>,
     /// Counts an open stream for the limit of this node.
     _place: Option<OwnedSemaphorePermit>,
 }
@@ -90,7 +96,27 @@ impl Reading {
 
         let path = format!("{FLAGS_ROOT}/{name}");
         client.check(&sets, &view, &path)?;
-        Ok(Self { versions: sets.follow(&name), sets, client, path, sent: None, _place: None })
+        let jwt = client.sender.identities.iter().find_map(issuer_and_subject);
+        let issuer = jwt.and_then(|(issuer, _)| view.access().issuer(issuer));
+        let fixed_claims = issuer.map(|issuer| issuer.claims.clone()).unwrap_or_default();
+        let versions = sets.follow(&name);
+        Ok(Self { versions, sets, client, path, sent: None, fixed_claims, _place: None })
+    }
+
+    /// Returns the fields of the context that the client's JWT decides, each with its claim if the
+    /// token has it.
+    pub(super) fn fixed_context(&self, headers: &HeaderMap) -> Vec<(String, Option<Value>)> {
+        let tokens = credentials(headers).unwrap_or_default();
+        let jwt = tokens.iter().filter(|(scheme, _)| *scheme == "token");
+        let Some(jwt) = jwt.filter_map(|(_, token)| Jwt::decode(token)).next() else {
+            return Vec::new();
+        };
+
+        let field = |claim: &String| {
+            let field = if claim == "sub" { "targetingKey" } else { claim };
+            (field.to_owned(), jwt.claim(claim).cloned())
+        };
+        self.fixed_claims.iter().map(field).collect()
     }
 
     /// Counts this client as an open stream.
@@ -174,6 +200,29 @@ impl Client {
         Subject { session: None, identities: self.sender.identities.clone() }
     }
 
+    /// Returns the grant that the client lacks. For values without their rules `evaluate` is
+    /// enough, and a device always needs that.
+    fn missing(&self, view: &View, path: &str) -> Option<Grant> {
+        let identities = &self.sender.identities;
+        if self.action == "ofrep" && view.access().grants(identities, Permission::Evaluate, path) {
+            return None;
+        }
+        if self.caller.is_device() {
+            return Some(Grant { permission: Permission::Evaluate, path: path.into() });
+        }
+        view.access().missing(identities, &needs_of_read(&Read::Get(path.to_owned())))
+    }
+
+    /// Returns the stat of a set, if grants and ACL allow the client to use it.
+    fn stat(&self, view: &View, path: &str) -> Result<Stat, Code> {
+        if self.missing(view, path).is_some()
+            || view.acl_refuses(&self.sender.identities, Permission::Read, path)
+        {
+            return Err(Code::NoAuth);
+        }
+        view.peek(path).ok_or(Code::NoNode)
+    }
+
     /// Checks whether the client may read a znode now. Returns the stat; `None`: there is no such
     /// znode.
     fn check(
@@ -182,21 +231,17 @@ impl Client {
         view: &View,
         path: &str,
     ) -> Result<Option<Stat>, RequestError> {
-        let checked =
-            self.known(sets, view).and_then(|()| match view.stat(&self.subject(), path) {
-                Ok(stat) => Ok(Some(stat)),
-                Err(Code::NoNode) => Ok(None),
-                Err(code) => {
-                    let missing = view.access().missing(
-                        &self.sender.identities,
-                        &needs_of_read(&Read::Get(path.to_owned())),
-                    );
-                    Err(RequestError::new(
-                        code,
-                        explain(&self.sender.identities, missing.as_ref(), path),
-                    ))
-                }
-            });
+        let checked = self.known(sets, view).and_then(|()| match self.stat(view, path) {
+            Ok(stat) => Ok(Some(stat)),
+            Err(Code::NoNode) => Ok(None),
+            Err(code) => {
+                let missing = self.missing(view, path);
+                Err(RequestError::new(
+                    code,
+                    explain(&self.sender.identities, missing.as_ref(), path),
+                ))
+            }
+        });
         checked.inspect_err(|error| {
             log_refusal(sets, &self.sender.identities, &self.caller, self.action, path, error.code);
         })
@@ -206,12 +251,7 @@ impl Client {
     fn known(&mut self, sets: &Sets, view: &View) -> Result<(), RequestError> {
         let refused = |text: String| Err(RequestError::new(Code::AuthFailed, text));
         let wall_ms = sets.clock.wall_ms();
-        let mut tokens = self.sender.logged.iter().filter(|identity| identity.scheme == TOKEN);
-        if tokens.any(|identity| !view.access().is_valid(identity, wall_ms)) {
-            return refused(
-                "the token was revoked or has expired; connect with another one".into(),
-            );
-        }
+        self.sender.check_credentials(view.access(), wall_ms)?;
 
         let Some(certificate) = &self.caller.certificate else { return Ok(()) };
         if expiry_ms(certificate.not_after) <= wall_ms {
@@ -234,12 +274,7 @@ impl Client {
 
     /// Returns the time until its credentials may have expired.
     fn expires_in(&self, sets: &Sets) -> Duration {
-        let view = sets.reader.view_at(Zxid(0));
-        let token = |identity: &Identity| {
-            view.as_ref()?.access().token(identity.id.rsplit_once('@')?.0)?.expires_ms
-        };
-        let tokens =
-            self.sender.logged.iter().filter(|identity| identity.scheme == TOKEN).filter_map(token);
+        let tokens = Some(self.sender.expires_ms).filter(|ms| *ms != u64::MAX).into_iter();
         let certificate =
             self.caller.certificate.as_ref().map(|certificate| expiry_ms(certificate.not_after));
         let Some(first) = tokens.chain(certificate).min() else { return Duration::MAX };
@@ -249,9 +284,8 @@ impl Client {
     /// Returns the name of the only set that the client may read.
     fn only_set(&self, view: &View) -> Result<String, RequestError> {
         let super_user = super_user();
-        let subject = self.subject();
         let names = view.names(&super_user, FLAGS_ROOT).map(|(names, _)| names);
-        let may_read = |name: &&str| view.stat(&subject, &format!("{FLAGS_ROOT}/{name}")).is_ok();
+        let may_read = |name: &&str| self.stat(view, &format!("{FLAGS_ROOT}/{name}")).is_ok();
         let found = names.into_iter().flatten().filter(|name| is_set_name(name)).filter(may_read);
         let mut found: Vec<&str> = found.take(LISTED_MAX + 1).collect();
 
