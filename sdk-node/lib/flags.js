@@ -21,7 +21,7 @@ function document(name, value) {
   return isObject ? Buffer.from(stringify(value)) : check.data(name, value)
 }
 
-const opening = { cache: check.file, context, defaults: document }
+const opening = { cache: check.file, cacheOwner: check.text, context, defaults: document }
 const evaluating = { context }
 
 /** The type of flag that fits a default. */

@@ -1,5 +1,6 @@
 // What all recipes have in common: requests by name for one key of one instance. Absent: the recipes (`recipes.js`).
 const os = require('node:os')
+const path = require('node:path')
 const { finish, queue, unwrap } = require('./calls')
 const check = require('./check')
 const { parse, toArguments, toResult } = require('./json')
@@ -9,8 +10,10 @@ const { Stream } = require('./stream')
 
 const waiting = { signal: check.signal }
 
-/** By default a holder is described by its host and process, as on the command line. */
-const holderDefaults = { meta: { host: os.hostname(), pid: process.pid } }
+/** By default a holder is described by its host, process and program, as on the command line. */
+const holderDefaults = {
+  meta: { host: os.hostname(), pid: process.pid, program: path.basename(process.argv[1] ?? process.argv0) },
+}
 
 /** Warns once of a path in the connection string, which recipes ignore. */
 function warnOfSharedRecipes(native) {

@@ -16,6 +16,8 @@ use crate::{
 pub struct FlagsOptions {
     /// Folder for the cache.
     pub cache: Option<String>,
+    /// Whose cache it is.
+    pub cache_owner: Option<String>,
     /// Attributes for targeting rules, as JSON.
     pub context: Option<String>,
     /// A flag document that is part of the app, for the time before anything else is available.
@@ -81,9 +83,9 @@ impl Client {
     /// Opens a flag set.
     #[napi(catch_unwind)]
     pub fn flags(&self, set: String, options: FlagsOptions) -> Either<Flags, CallError> {
-        let FlagsOptions { cache, context, defaults } = options;
+        let FlagsOptions { cache, cache_owner, context, defaults } = options;
         let defaults = defaults.map(|document| document.to_vec());
-        match self.0.flags(&set, binding::FlagsOptions { cache, context, defaults }) {
+        match self.0.flags(&set, binding::FlagsOptions { cache, cache_owner, context, defaults }) {
             Ok(flags) => Either::A(Flags(flags)),
             Err(failure) => Either::B(failure.into()),
         }

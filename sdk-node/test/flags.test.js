@@ -213,3 +213,21 @@ test('files may be in the home folder', async (t) => {
   assert(await flags.waitUntilLive())
   await until(() => fs.readdirSync(home, { recursive: true }).some((file) => /^app.*\.flags$/.test(file)))
 })
+
+test('a cache with an owner outlives the token', async (t) => {
+  const cache = temporaryFolder(t)
+  const server = await startServer()
+  t.after(() => server.stop())
+  const client = await quorate.connect(server.endpoints)
+  t.after(() => client.close())
+  await client.ensurePath('/flags')
+  await client.create('/flags/app', document(false))
+  const first = await client.flags('app', { cache, cacheOwner: 'ann' })
+  await until(() => fs.readdirSync(cache).some((file) => file.endsWith('.flags')))
+  assert.equal(first.string('title', 'default'), 'hello')
+
+  const updated = quorate.connectLazy(server.endpoints, { sessionless: true, token: 'qt_unknown' })
+  t.after(() => updated.close())
+  const title = async (cacheOwner) => (await updated.flags('app', { cache, cacheOwner })).string('title', 'default')
+  assert.deepEqual([await title('ann'), await title('bob'), await title()], ['hello', 'default', 'default'])
+})

@@ -30,7 +30,7 @@ test('bytes pass between Node and the command line', async (t) => {
 test('a holder is described by its host and process', async (t) => {
   const client = await open(t)
   const semaphore = client.semaphore('described', { limit: 1 })
-  const own = { host: os.hostname(), pid: process.pid }
+  const own = { host: os.hostname(), pid: process.pid, program: 'payloads.test.js' }
 
   for (const [meta, expected] of [
     [undefined, own],

@@ -20,6 +20,8 @@ export type FlagSource = 'default' | 'cache' | 'live'
 export interface FlagsOptions {
   /** The folder where the newest values are kept for the next start. It may begin with `~`. */
   cache?: string
+  /** Whose cache it is, such as the app or its user. Without it, a new token has a new cache. */
+  cacheOwner?: string
   context?: FlagContext
   /** A flag document that the app brings along: an object, or JSON. */
   defaults?: { [name: string]: Json } | string | Uint8Array

@@ -23,7 +23,7 @@ export interface PermitHolder extends Holder {
 export interface PermitOptions extends Waiting {
   /** 1 by default. */
   permits?: number
-  /** Shown to others who look at the holders; by default the host and the process id. */
+  /** Shown to others who look at the holders; by default `host`, `pid` and `program`. */
   meta?: Json
 }
 

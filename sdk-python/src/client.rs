@@ -83,6 +83,18 @@ impl Client {
         start(py, || self.0.set(path, data.0, version))
     }
 
+    fn create_null(&self, py: Python<'_>, path: String, options: CreateOptions) -> PyResult<Call> {
+        start(py, || self.0.create(path, None, create_options(options)))
+    }
+
+    fn set_null(&self, py: Python<'_>, path: String, version: Option<i32>) -> PyResult<Call> {
+        start(py, || self.0.set(path, None, version))
+    }
+
+    fn add_digest(&self, py: Python<'_>, user: String, password: String) -> PyResult<Call> {
+        start(py, || self.0.add_digest(user, password))
+    }
+
     fn delete(&self, py: Python<'_>, path: String, version: Option<i32>) -> PyResult<Call> {
         start(py, || self.0.delete(path, version))
     }
@@ -226,11 +238,12 @@ impl Client {
         py: Python<'_>,
         set: &str,
         cache: Option<String>,
+        cache_owner: Option<String>,
         context: Option<String>,
         defaults: Option<Data>,
     ) -> PyResult<Flags> {
-        let options =
-            binding::FlagsOptions { cache, context, defaults: defaults.map(|document| document.0) };
+        let defaults = defaults.map(|document| document.0);
+        let options = binding::FlagsOptions { cache, cache_owner, context, defaults };
         self.0.flags(set, options).map(Flags).map_err(|failure| exception(py, failure))
     }
 

@@ -212,3 +212,14 @@ async def test_changes_end_when_the_client_is_closed(endpoints):
     async with quorate.connect(endpoints, sessionless=True, wait=False) as client:
         changes = (await client.flags("unpublished")).changes
     assert [names async for names in changes] == []
+
+
+def test_a_cache_with_an_owner_outlives_the_token(endpoints, flag_set, tmp_path):
+    with sync.connect(endpoints) as client:
+        flags = client.flags(flag_set, cache=tmp_path, cache_owner="ann")
+        wait_until(lambda: list(tmp_path.glob("*.flags")))
+
+    with sync.connect(endpoints, token="qt_unknown", sessionless=True, wait=False) as client:
+        for owner, title in [("ann", "hello"), ("bob", "default"), (None, "default")]:
+            flags = client.flags(flag_set, cache=tmp_path, cache_owner=owner)
+            assert flags.string("title", "default") == title

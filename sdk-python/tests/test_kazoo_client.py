@@ -7,6 +7,7 @@ So it can't expect anything that kazoo doesn't do.
 import importlib
 import socket
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 
@@ -297,14 +298,22 @@ def test_a_step_with_a_wrong_type_is_refused_at_once(library, arguments):
         getattr(transaction, arguments[0])(*arguments[1:])
 
 
-def test_none_is_a_value(ours, theirs):
-    client = ours.client()
-    client.create("/a", None)
-    assert client.set("/a", None).data_length == 0
-    assert client.get("/a")[0] == b""
+def test_none_is_a_value(library, theirs):
+    client = library.client()
+    reader = theirs.client()
 
-    theirs.client().set("/a", None)
-    assert client.get("/a")[0] is None
+    def stored():
+        reader.sync("/a/b")
+        return client.get("/a/b")[0], reader.get("/a/b")[0]
+
+    client.create("/a/b", None, makepath=True)
+    assert stored() == (None, None)
+    client.set("/a/b", b"")
+    assert stored() == (b"", b"")
+    assert client.set("/a/b", None, version=1).data_length == 0
+    assert stored() == (None, None)
+    with pytest.raises(library.module("exceptions").BadVersionError):
+        client.set("/a/b", None, version=1)
 
 
 def test_hosts_may_have_spaces_and_be_a_list(library):
@@ -477,14 +486,25 @@ def test_a_path_that_may_not_be_read_counts_as_present(ours):
     assert client.ensure_path("/a/b/c", acl=[make_acl("world", "anyone", all=True)]) == "/a/b/c"
 
 
-def test_add_auth_never_costs_a_lock(ours):
+def test_add_auth_keeps_the_session_and_its_locks(library):
+    client = library.client()
+    client.create("/secret", b"x", acl=[make_digest_acl("ann", "p:w", all=True)])
+    session = client.client_id[0]
+    with client.Lock("/lock", "one") as lock:
+        assert client.add_auth("digest", "ann:p:w")
+        assert client.get("/secret")[0] == b"x"
+        assert (lock.contenders(), client.client_id[0]) == (["one"], session)
+
+
+def test_a_token_never_costs_a_lock(ours, observer):
+    secret = observer.admin.create_token(f"kazoo-{time.time_ns()}", "read:/other").secret
     client = ours.client()
     session = client.client_id[0]
     with client.Lock("/lock", "one") as lock:
         with pytest.raises(exceptions.ConfigurationError, match="auth_data"):
-            client.add_auth("digest", "ann:pw")
+            client.add_auth("token", secret)
         assert (lock.contenders(), client.client_id[0]) == (["one"], session)
-    assert client.add_auth("digest", "ann:pw")
+    assert client.add_auth("token", secret)
 
 
 def test_add_auth_keeps_the_credentials_of_the_environment(ours, monkeypatch):

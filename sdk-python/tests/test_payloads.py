@@ -45,8 +45,9 @@ def test_other_objects_are_still_refused(observer, key):
         observer.queue(key).put({1})
 
 
-def test_a_holder_is_described_by_its_host_and_process(observer, key):
-    process = {"host": socket.gethostname(), "pid": os.getpid()}
+def test_a_holder_is_described_by_its_host_and_process(observer, key, monkeypatch):
+    monkeypatch.setattr("sys.argv", ["/opt/billing/__main__.py"])
+    process = {"host": socket.gethostname(), "pid": os.getpid(), "program": "billing"}
 
     for meta, expected in [(None, process), ("mine", "mine")]:
         for recipe in (observer.lock(key, meta=meta), observer.semaphore(key, 1, meta=meta)):

@@ -12,7 +12,7 @@ import threading
 import pytest
 
 import quorate
-from quorate import errors, sync
+from quorate import errors, sync, testing
 from waiting import LIMIT, until, wait_until
 
 
@@ -283,3 +283,75 @@ while not queue.stats().takers:
 slow_end = SlowEnd()
 """
     assert run(code, endpoints, key) == (0, "")
+
+
+FORKED_FLAGS = """
+import json, os, sys, time
+from openfeature import api
+from openfeature.event import ProviderEvent
+from quorate import sync
+from quorate.openfeature import QuorateProvider
+endpoints, name = sys.argv[1:]
+def document(title):
+    rule = {"if": [{"var": "beta"}, "beta", None]}
+    flag = {"state": "ENABLED", "variants": {"beta": title}, "targeting": rule}
+    return json.dumps({"flags": {"title": flag}}).encode()
+def wait_until(condition):
+    while not condition():
+        time.sleep(0.01)
+def in_child(function):
+    pid = os.fork()
+    if pid == 0:
+        function()
+        os._exit(0)
+    assert os.waitpid(pid, 0)[1] == 0
+def follow(old, new):
+    assert flags.string("title", "default") == old
+    assert api.get_client().get_string_value("title", "default") == old
+    assert screen.string("title", "default") == "one"
+    events = []
+    provider.emit_provider_configuration_changed = events.append
+    with sync.connect(endpoints) as own:
+        own.set(f"/flags/{name}", document(new))
+    wait_until(lambda: flags.string("title", "default") == new and events)
+    assert flags.status.problem == ""
+def child():
+    follow("one", "two")
+    in_child(lambda: follow("two", "three"))
+with sync.connect(endpoints) as client:
+    client.ensure_path("/flags")
+    client.create(f"/flags/{name}", document("one"))
+    flags = client.flags(name)
+    flags.set_context({"beta": True})
+    provider = QuorateProvider(flags, timeout=60)
+    api.set_provider_and_wait(provider)
+    screen = flags.snapshot()
+    in_child(child)
+    wait_until(lambda: flags.string("title", "default") == "three")
+    api.shutdown()
+"""
+
+
+def test_flags_keep_their_values_and_follow_in_forked_children(endpoints, key):
+    assert run(FORKED_FLAGS, endpoints, key[-40:]) == (0, "")
+
+
+def test_a_child_that_cannot_connect_keeps_the_flags_of_its_parent(tmp_path):
+    subprocess.run([testing.binary(), "cert", "ca", "--dir", tmp_path], check=True, capture_output=True)
+    code = """
+import os, sys, time
+import quorate
+from quorate import sync
+folder = sys.argv[1]
+client = sync.connect(f"unix:{folder}/none", wait=False, tls=quorate.Tls(ca=f"{folder}/ca.crt"))
+flag = {"state": "ENABLED", "variants": {"a": 7}, "defaultVariant": "a"}
+flags = client.flags("app", defaults={"flags": {"size": flag}})
+os.remove(f"{folder}/ca.crt")
+pid = os.fork()
+if pid == 0:
+    while "ca.crt" not in flags.status.problem:
+        time.sleep(0.01)
+    os._exit(flags.integer("size", 0))
+sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"""
+    assert run(code, str(tmp_path)) == (7, "")

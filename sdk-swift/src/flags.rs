@@ -49,11 +49,12 @@ impl NativeClient {
         &self,
         set: String,
         cache: Option<String>,
+        cache_owner: Option<String>,
         context: Option<String>,
         defaults: Option<Vec<u8>>,
     ) -> Result<Arc<NativeFlags>> {
         Ok(Arc::new(NativeFlags(
-            self.0.flags(&set, binding::FlagsOptions { cache, context, defaults })?,
+            self.0.flags(&set, binding::FlagsOptions { cache, cache_owner, context, defaults })?,
         )))
     }
 

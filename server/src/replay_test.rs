@@ -164,7 +164,8 @@ impl Cluster {
         let host = Arc::new(self.host.clone());
         std::thread::scope(|scope| {
             let run = || test(self, Shadow::after(&recording, instance, against, host));
-            let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, run);
+            let worker =
+                std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, run);
             worker.expect("a thread").join().expect("the test passes");
         });
     }

@@ -36,7 +36,7 @@ pub(crate) const PLAIN: [Step; 5] = [
 ];
 
 /// The steps that `cargo xtask test --all` adds.
-pub(crate) const REMAINING: [Step; 14] = [
+pub(crate) const REMAINING: [Step; 15] = [
     ("deny", |_| deny(&["bans", "licenses", "sources"])),
     ("clippy", |_| clippy()),
     ("plugins", |_| plugins::verify()),

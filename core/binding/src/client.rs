@@ -19,13 +19,11 @@ use crate::{
 /// A connection to a cluster, with its session.
 pub struct Client(ProcessBound<Connection>);
 
-/// The client, and what administrative requests need to ask the same cluster.
+/// The client, and what administrative requests and forked flags need to ask the same cluster.
 #[derive(Clone)]
 pub(crate) struct Connection {
     core: CoreClient,
-    #[cfg_attr(not(feature = "admin"), allow(dead_code))]
     pub(crate) target: String,
-    #[cfg_attr(not(feature = "admin"), allow(dead_code))]
     pub(crate) options: ConnectOptions,
 }
 
@@ -104,10 +102,19 @@ impl Client {
         })
     }
 
-    /// Creates a znode; returns its path and stat.
-    pub fn create(&self, path: String, data: Vec<u8>, options: CreateOptions) -> Call<Node> {
+    /// Creates a znode; returns its path and stat. Data that are `None` are ZooKeeper's null.
+    pub fn create(
+        &self,
+        path: String,
+        data: impl Into<Option<Vec<u8>>>,
+        options: CreateOptions,
+    ) -> Call<Node> {
         self.start(|core| {
-            let mut create = core.create(path, data).mode(options.mode()?);
+            let create = match data.into() {
+                Some(data) => core.create(path, data),
+                None => core.create(path, "").without_data(),
+            };
+            let mut create = create.mode(options.mode()?);
             if options.sequential {
                 create = create.sequential();
             }
@@ -122,10 +129,19 @@ impl Client {
         })
     }
 
-    /// Replaces a znode's data, if its version is the given one.
-    pub fn set(&self, path: String, data: Vec<u8>, version: Option<i32>) -> Call<Stat> {
+    /// Replaces a znode's data, if its version is the given one. `None` is ZooKeeper's null.
+    pub fn set(
+        &self,
+        path: String,
+        data: impl Into<Option<Vec<u8>>>,
+        version: Option<i32>,
+    ) -> Call<Stat> {
         self.start(|core| {
-            let set = core.set(path, data).version(version.unwrap_or(-1)).into_future();
+            let set = match data.into() {
+                Some(data) => core.set(path, data),
+                None => core.clear(path),
+            };
+            let set = set.version(version.unwrap_or(-1)).into_future();
             Ok(async move { Ok(set.await?.into()) })
         })
     }
@@ -277,6 +293,14 @@ impl Client {
         let connection = self.connection()?;
         let core = connection.core.traced(parent)?;
         Ok(Self(ProcessBound::new(Connection { core, ..connection.clone() })))
+    }
+
+    /// Adds the identity `digest:user:...` to the session.
+    pub fn add_digest(&self, user: String, password: String) -> Call<()> {
+        self.start(|core| {
+            let core = core.core.clone();
+            Ok(async move { Ok(core.add_digest(&user, &password).await?) })
+        })
     }
 
     /// Closes the session: its ephemeral znodes are deleted and its leases released at once.

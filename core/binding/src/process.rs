@@ -1,4 +1,4 @@
-//! What belongs to one process: [`runtime`] and [`ProcessBound`].
+//! What belongs to one process: [`runtime`], [`ProcessBound`] and `PerProcess`.
 //!
 //! A forked child has a copy of its parent's memory and none of its threads. New clients work
 //! there, because the runtime is made again. Clients of the parent are refused, because two
@@ -79,6 +79,33 @@ impl<T> Drop for ProcessBound<T> {
     fn drop(&mut self) {
         if self.pid != std::process::id() {
             std::mem::forget(self.value.take());
+        }
+    }
+}
+
+/// A value that each forked child makes again for itself, from that of its parent.
+pub(crate) struct PerProcess<T> {
+    own: ProcessBound<T>,
+    /// Of a child that was forked from this process.
+    child: OnceLock<Box<Self>>,
+}
+
+impl<T> PerProcess<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self { own: ProcessBound::new(value), child: OnceLock::new() }
+    }
+
+    /// Returns the value of this process. `inherit` makes it from the parent's, and must not take a
+    /// lock of that one.
+    pub(crate) fn get(&self, inherit: impl Fn(&T) -> T) -> &T {
+        let pid = std::process::id();
+        let mut current = self;
+        loop {
+            let value = current.own.value.as_ref().expect("it is taken only when it is dropped");
+            if current.own.pid == pid {
+                return value;
+            }
+            current = current.child.get_or_init(|| Box::new(Self::new(inherit(value))));
         }
     }
 }

@@ -20,6 +20,7 @@ pub(crate) mod awaited;
 pub(crate) mod cache_key;
 pub(crate) mod calls;
 pub(crate) mod claims;
+mod credentials;
 pub(crate) mod devices;
 #[cfg(feature = "environment")]
 pub mod environment;
@@ -164,7 +165,10 @@ impl Builder {
 
     /// Adds an identity by scheme and secret.
     pub fn credential(mut self, scheme: &str, auth: impl Into<Bytes>) -> Self {
-        self.credentials.push((scheme.into(), auth.into()));
+        let auth = auth.into();
+        // A token that was read from a file ends with a newline.
+        let auth = if scheme == TOKEN { auth.slice_ref(auth.trim_ascii()) } else { auth };
+        self.credentials.push((scheme.into(), auth));
         self
     }
 
@@ -274,6 +278,7 @@ impl Builder {
             self = self.token(&token);
         }
 
+        credentials::check_count(self.credentials.len())?;
         target.tls = self.tls.or(target.tls);
         let mut connector = tls::connector(target.tls.clone(), self.connector)?;
         if self.credentials.iter().any(|(scheme, _)| scheme == TOKEN) {

@@ -26,6 +26,7 @@
 
 mod cache;
 mod follow;
+mod fork;
 mod snapshot;
 
 use std::{
@@ -34,6 +35,8 @@ use std::{
     time::Duration,
 };
 
+use arc_swap::ArcSwap;
+use bytes::Bytes;
 use futures::Stream;
 pub use quorate_flags::{Context, EvaluationError, FLAGS_ROOT, FlagSet, Kind, Reason};
 use quorate_flags::{SET_NAME_RULE, is_set_name};
@@ -46,10 +49,11 @@ use tokio_stream::{
 };
 
 use crate::{
-    client::{Client, States},
+    client::{Client, States, cache_key::CacheKey},
     session::State,
     types::{
         error::{Error, Result},
+        home,
         sync::lock,
     },
 };
@@ -89,10 +93,19 @@ pub struct FlagStatus {
 #[must_use = "nothing happens until open"]
 pub struct Opening {
     client: Client,
+    options: Options,
+    context: Context,
+    /// The values of the parent, in a forked process.
+    inherited: Option<Arc<Values>>,
+}
+
+/// The options that stay the same for as long as the flags are open.
+#[derive(Clone, Default)]
+struct Options {
     set: String,
     cache: Option<PathBuf>,
-    context: Context,
-    defaults: Option<Vec<u8>>,
+    cache_owner: Option<String>,
+    defaults: Option<Bytes>,
 }
 
 impl Client {
@@ -100,18 +113,25 @@ impl Client {
     pub fn flags(&self, set: &str) -> Opening {
         Opening {
             client: self.for_watch(),
-            set: set.into(),
-            cache: None,
+            options: Options { set: set.into(), ..Options::default() },
             context: Context::default(),
-            defaults: None,
+            inherited: None,
         }
     }
 }
 
 impl Opening {
-    /// Keeps the newest document in this folder, for starts without a network.
+    /// Keeps the newest document in this folder, for starts without a network. The path may begin
+    /// with `~`.
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
-        self.cache = Some(folder.into());
+        self.options.cache = Some(home::expanded(&folder.into()));
+        self
+    }
+
+    /// Names whose cache it is, such as the app or its user. By default a cache belongs to the
+    /// client's credentials, and isn't used with a new token.
+    pub fn cache_owner(mut self, name: impl Into<String>) -> Self {
+        self.options.cache_owner = Some(name.into());
         self
     }
 
@@ -124,7 +144,7 @@ impl Opening {
     /// A document that is part of the app. It is used until there is any other, and for flags that
     /// the cluster doesn't have yet.
     pub fn defaults(mut self, document: impl Into<Vec<u8>>) -> Self {
-        self.defaults = Some(document.into());
+        self.options.defaults = Some(Bytes::from(document.into()));
         self
     }
 
@@ -134,8 +154,8 @@ impl Opening {
     /// Errors: `BadArguments` for a name that no set can have, and for defaults that are no flag
     /// document. A cache that can't be used is reported by [`Flags::problems`].
     pub fn open(self) -> Result<Flags> {
-        let path = flag_set_path(&self.set)?;
-        let defaults = match &self.defaults {
+        let path = flag_set_path(&self.options.set)?;
+        let defaults = match &self.options.defaults {
             None => None,
             Some(document) => {
                 let defaults = FlagSet::parse(document);
@@ -149,17 +169,22 @@ impl Opening {
         let mut values = Values { defaults, context: Arc::new(self.context), ..Values::default() };
         let mut problem = String::new();
         let mut cached_document = None;
-        let cache = self.cache.map(|folder| {
-            cache::Cache::new(folder, &self.set, &path, &self.client.inner.cache_key)
-        });
+        let cache = self.options.cache(&path, &self.client.inner.cache_key);
 
-        if let Some(cache) = &cache {
+        if let Some(inherited) = self.inherited.filter(|values| values.set.is_some()) {
+            values = Values {
+                context: values.context,
+                defaults: values.defaults,
+                ..inherited.copy(now)
+            };
+        } else if let Some(cache) = &cache {
             match cache.read() {
                 Ok(None) => {}
                 Ok(Some(cached)) => {
                     let cluster = cached.cluster;
                     let version = cached.version;
                     let document = cached.document;
+                    values.document = document.clone();
                     cached_document = Some(follow::CachedDocument {
                         cluster,
                         version,
@@ -181,10 +206,13 @@ impl Opening {
             }
         }
 
+        let values = Arc::new(values);
         let shared = Arc::new(Shared {
             client: self.client,
             path,
-            values: watch::Sender::new(Arc::new(values)),
+            options: self.options,
+            latest: ArcSwap::new(values.clone()),
+            values: watch::Sender::new(values),
             problem: Mutex::new(problem.clone()),
             reported: Mutex::default(),
             changes: broadcast::Sender::new(EVENTS_MAX),
@@ -194,6 +222,18 @@ impl Opening {
         let task =
             tokio::spawn(follow::follow(shared.clone(), cache, cached_document)).abort_handle();
         Ok(Flags { shared, _task: Arc::new(Task(task)) })
+    }
+}
+
+impl Options {
+    /// Returns the cache of the set at `path`, if the app wants one.
+    fn cache(&self, path: &str, of_client: &CacheKey) -> Option<cache::Cache> {
+        let mut key = of_client.clone();
+        if let Some(owner) = &self.cache_owner {
+            // Credentials are hex digits here, so no owner has the files of any.
+            key.credentials = format!("owner:{owner}");
+        }
+        Some(cache::Cache::new(self.cache.clone()?, &self.set, path, &key))
     }
 }
 
@@ -219,6 +259,8 @@ pub(crate) enum Confirmed {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Values {
     pub(crate) set: Option<Arc<FlagSet>>,
+    /// The text of `set`.
+    pub(crate) document: Bytes,
     pub(crate) defaults: Option<Arc<FlagSet>>,
     pub(crate) context: Arc<Context>,
     pub(crate) source: Source,
@@ -230,7 +272,11 @@ pub(crate) struct Values {
 pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) path: String,
+    options: Options,
+    /// Changed only by [`Shared::update`].
     pub(crate) values: watch::Sender<Arc<Values>>,
+    /// The same values, for a forked process, which can't wait for a lock.
+    latest: ArcSwap<Values>,
     /// What is wrong now.
     pub(crate) problem: Mutex<String>,
     /// Problems of flags in the current version that were reported already.
@@ -244,6 +290,15 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Changes the values. `change` returns whether it has changed anything, and so does this.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Values) -> bool) -> bool {
+        self.values.send_if_modified(|values| {
+            let is_changed = change(Arc::make_mut(values));
+            self.latest.store(values.clone());
+            is_changed
+        })
+    }
+
     /// Replaces what is wrong now, and reports it if it is new.
     pub(crate) fn set_problem(&self, problem: String) {
         let mut current = lock(&self.problem);
@@ -323,7 +378,10 @@ impl Flags {
     /// Replaces what targeting rules know about the user or device, for example after a login.
     pub fn set_context(&self, context: Context) {
         let before = self.snapshot();
-        self.shared.values.send_modify(|values| Arc::make_mut(values).context = Arc::new(context));
+        self.shared.update(|values| {
+            values.context = Arc::new(context);
+            true
+        });
         self.shared.send_changes(self.snapshot().differences(&before));
     }
 

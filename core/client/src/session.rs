@@ -39,6 +39,7 @@ use crate::types::{error::Error, hosts::Hosts};
 
 mod calls;
 mod connection;
+mod credentials;
 mod loss;
 mod parked;
 mod request;
@@ -387,6 +388,8 @@ impl<C: Call> Session<C> {
             Link::Dialing { until } | Link::Greeting { until, .. } if now >= *until => {
                 let wait = self.hosts_failed(match self.connection.link {
                     Link::Dialing { .. } => "no connection in time",
+                    // A node has answered before, so the port is right.
+                    _ if !self.identity.cluster.is_empty() => "connected, but no answer in time",
                     _ => {
                         "connected, but no answer in time; is it the port for clients, 2281 by \
                         default?"

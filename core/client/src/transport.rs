@@ -147,6 +147,7 @@ pub(crate) enum Command {
     ConnectForReaders,
     Pause,
     Resume,
+    AddDigest(bytes::Bytes, tokio::sync::oneshot::Sender<crate::Result<()>>),
 }
 
 /// Receives the result of a call.
@@ -481,6 +482,7 @@ fn perform(
         }
         Command::Reopen => session.reopen(now),
         Command::ConnectForReaders => session.connect_for_readers(),
+        Command::AddDigest(secret, done) => drop(done.send(session.add_digest(now, secret))),
         Command::Pause => session.pause(),
         Command::Resume => session.resume(now),
     }

@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     MAX_BYTES,
+    fractional::{HASH_PROPERTY, HashVersion},
     references::ReferenceCheck,
     rules::{Report, check_results, check_rule, one_of},
     set::FlagSet,
@@ -263,6 +264,9 @@ fn check_metadata(metadata: Option<&Value>, pointer: &str, report: &mut Report<'
     match metadata {
         None => {}
         Some(Value::Object(members)) => {
+            if let Err(message) = HashVersion::of(members) {
+                report(&step(&at, HASH_PROPERTY), message);
+            }
             for (name, value) in members.iter().filter(|(_, value)| {
                 !matches!(type_of(value), "a text" | "a number" | "true or false")
             }) {

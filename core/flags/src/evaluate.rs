@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use crate::{
     budget::{Budget, Limit, text_steps},
     context::Context,
+    fractional,
     metering::Rule,
     set::{Flag, FlagSet},
     text::shortened,
@@ -117,7 +118,7 @@ pub struct Evaluation<'a> {
     pub variant: Option<&'a str>,
     /// Why it is this one.
     pub reason: Reason,
-    /// The flag's metadata.
+    /// The flag's own metadata; see [`FlagSet::merged_metadata`].
     pub metadata: &'a Map<String, Value>,
 }
 
@@ -172,6 +173,24 @@ impl FlagSet {
         unix_time: u64,
     ) -> Result<Evaluation<'_>, EvaluationError> {
         self.evaluate_within(name, kind, context, unix_time, &mut Budget::default())
+    }
+
+    /// As [`FlagSet::evaluate`], and also returns a message if `fractional` couldn't place the
+    /// subject because of the type of its key. That is no error: the rule continues with null.
+    pub fn evaluate_with_warning(
+        &self,
+        name: &str,
+        kind: Kind,
+        context: &Context,
+        unix_time: u64,
+    ) -> (Result<Evaluation<'_>, EvaluationError>, Option<String>) {
+        // An earlier evaluation on this thread may have left one.
+        fractional::take_warning();
+
+        let result = self.evaluate(name, kind, context, unix_time);
+        let warning = fractional::take_warning()
+            .map(|why| format!("the rollout of the flag {name:?} leaves a subject out: {why}"));
+        (result, warning)
     }
 
     /// As [`FlagSet::evaluate`], for one of several flags that share a budget.

@@ -72,8 +72,9 @@ impl FlagSet {
         unix_time: u64,
         budget: &mut Budget,
     ) -> Option<bool> {
+        let hash = self.hash_version(self.flag(flag)?.1).ok()?;
         let condition = self.resolve(condition).0.ok()?;
-        let rule = Rule::compile(serde_json::json!({"!!": [condition]})).ok()?;
+        let rule = Rule::compile(serde_json::json!({"!!": [condition]}), hash).ok()?;
         run(&rule, flag, context, unix_time, budget, |result| result.as_bool()).ok()?.ok()?
     }
 }

@@ -28,13 +28,17 @@
 #![forbid(unsafe_code)]
 
 mod budget;
+mod cbor;
 mod check;
+mod comparisons;
 mod context;
 mod evaluate;
 mod explain;
+mod fractional;
 mod metering;
 mod names;
 mod operators;
+mod providers;
 mod references;
 mod rules;
 mod set;

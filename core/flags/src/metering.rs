@@ -11,8 +11,7 @@
 //! | a variable | the steps of its value |
 //!
 //! The first variables of a rule or of a loop's body are prepaid, as if each one read the whole
-//! context or list. So an ordinary rule is compiled unchanged, and an ordinary loop calls the meter
-//! once.
+//! context or list. So an ordinary rule doesn't call the meter, and an ordinary loop calls it once.
 //!
 //! Not here: the limits (`budget.rs`).
 
@@ -24,7 +23,9 @@ use serde_json::{Map, Value};
 
 use crate::{
     budget::{Cost, VALUE_BYTES, charge, charge_copy, charge_read, number_bytes, text_steps},
-    operators::ENGINE,
+    comparisons::is_comparison,
+    fractional::HashVersion,
+    operators::{self, ENGINE},
 };
 
 // The operators that call the meter. Each returns its first argument.
@@ -58,12 +59,12 @@ impl Rule {
     /// Compiles a rule without references.
     ///
     /// Errors: the engine refuses it.
-    pub(crate) fn compile(mut rule: Value) -> Result<Self> {
+    pub(crate) fn compile(mut rule: Value, hash: HashVersion) -> Result<Self> {
         let mut scope = Scope::new(PREPAID_READS_MAX);
         scope.visit(&mut rule, Usage::Inspected);
 
         Ok(Self {
-            logic: ENGINE.compile(&rule)?,
+            logic: operators::compile(rule, hash)?,
             cost: scope.cost,
             prepaid_reads: scope.prepaid_reads,
         })
@@ -174,14 +175,15 @@ impl Scope {
 
     fn visit_operator(&mut self, operator: &str, arguments: &mut [Value]) {
         self.cost.steps += OPERATOR_STEPS;
-        let result_bytes = VALUE_BYTES + arguments.len() as u64 * ARGUMENT_BYTES;
+        let argument_bytes = arguments.len() as u64 * ARGUMENT_BYTES;
+        let result_bytes = VALUE_BYTES + argument_bytes;
 
         let (usage, bytes, lookups) = match operator {
             "all" | "some" | "none" | "map" | "filter" | "reduce" => {
                 return self.visit_loop(operator, arguments);
             }
-            "if" | "?:" | "and" | "or" | "!" | "!!" | "in" => (Usage::Inspected, 0, 0),
-            "==" | "===" | "!=" | "!==" | "<" | "<=" | ">" | ">=" => (Usage::Inspected, 0, 0),
+            "if" | "?:" | "and" | "or" | "!" | "!!" => (Usage::Inspected, 0, 0),
+            _ if is_comparison(operator) => (Usage::Inspected, argument_bytes, 0),
             "var" if has_literal_path(arguments) => (Usage::Inspected, 0, 1),
             "var" | "val" => (Usage::Copied, result_bytes, 1),
             "+" | "-" | "*" | "/" | "%" | "max" | "min" => (Usage::Inspected, result_bytes, 0),
@@ -403,8 +405,8 @@ mod tests {
             let attributes = r#"{"targetingKey": "ann", "text": "a", "number": 3, "list": [1, "a", [2], {"a": 4}],
                 "object": {"a": 1, "b": 2}}"#;
             let context = Context::from_json(attributes).expect("an object");
-            let plain = ENGINE.compile(&rule).expect("compiles");
-            let with_meter = Rule::compile(rule).expect("compiles");
+            let plain = operators::compile(rule.clone(), HashVersion::V2).expect("compiles");
+            let with_meter = Rule::compile(rule, HashVersion::V2).expect("compiles");
 
             let results = with_data("flag", &context, 0, |data, arena| {
                 let both = || [ENGINE.evaluate(&plain, data, arena), with_meter.evaluate(data, 0, arena)];

@@ -1,93 +1,43 @@
-//! The operators that flagd adds to JSONLogic. With arguments that they can't use they return null,
-//! so that the flag's default variant counts.
+//! The engine, and the operators that flagd adds to JSONLogic. With arguments that they can't use
+//! they return null, so that the flag's default variant counts.
+//!
+//! Not here: `fractional` (`fractional.rs`), and comparisons (`comparisons.rs`).
 
 use std::{cmp::Ordering, sync::LazyLock};
 
 use datalogic_rs::{
-    ArenaExt, CustomOperator, DataValue, Engine, Result, bumpalo::Bump, operator::EvalContext,
+    ArenaExt, CustomOperator, DataValue, Engine, Logic, Result, bumpalo::Bump,
+    operator::EvalContext,
 };
 use semver::Version;
+use serde_json::Value;
 
-use crate::{budget::charge_read, metering};
-
-/// The greatest sum of the weights of `fractional`.
-const TOTAL_WEIGHT_MAX: i64 = i32::MAX as i64;
+use crate::{
+    comparisons::{self, is_comparison, own_name, rename_operators},
+    fractional::{Fractional, HashVersion},
+    metering,
+};
 
 /// Evaluates all rules. It has no state.
 pub(crate) static ENGINE: LazyLock<Engine> = LazyLock::new(|| {
-    metering::add_operators(Engine::builder())
-        .add_operator("fractional", Fractional)
+    comparisons::add_operators(metering::add_operators(Engine::builder()))
+        .add_operator("fractional", Fractional(HashVersion::V2))
+        .add_operator(own_name("fractional"), Fractional(HashVersion::V3))
         .add_operator("sem_ver", SemVer)
         .add_operator("starts_with", TextTest(|text, part| text.starts_with(part)))
         .add_operator("ends_with", TextTest(|text, part| text.ends_with(part)))
         .build()
 });
 
-/// Distributes subjects over buckets by a hash: the same subject always gets the same bucket.
-struct Fractional;
-
-impl CustomOperator for Fractional {
-    fn evaluate<'a>(
-        &self,
-        args: &[&'a DataValue<'a>],
-        context: &mut EvalContext<'_, 'a>,
-        arena: &'a Bump,
-    ) -> Result<&'a DataValue<'a>> {
-        // The targeting key is hashed although it is no argument.
-        if !matches!(args.first(), Some(DataValue::String(_))) {
-            let root = context.root_input();
-            for part in ["targetingKey", "$flagd"].into_iter().filter_map(|name| root.get(name)) {
-                charge_read(part)?;
-            }
-        }
-
-        Ok(bucket(args, context.root_input()).unwrap_or_else(|| arena.null()))
-    }
-}
-
-/// The chosen bucket's result.
-fn bucket<'a>(args: &[&'a DataValue<'a>], root: &DataValue<'_>) -> Option<&'a DataValue<'a>> {
-    let (first, rest) = args.split_first()?;
-    let (key, buckets) = match first {
-        DataValue::String(key) => ((*key).to_owned(), rest),
-        DataValue::Null => (default_key(root)?, rest),
-        _ => (default_key(root)?, args),
+/// Compiles a rule with our comparisons, and with this version of `fractional`.
+///
+/// Errors: the engine refuses it.
+pub(crate) fn compile(mut rule: Value, hash: HashVersion) -> Result<Logic> {
+    let is_replaced = |operator: &str| {
+        is_comparison(operator) || (operator == "fractional" && hash == HashVersion::V3)
     };
-
-    let mut total = 0;
-    let mut weighted = Vec::with_capacity(buckets.len());
-    for bucket in buckets {
-        let (result, weight) = match bucket.as_array()? {
-            [result] => (result, 1),
-            // A computed weight may be negative or have decimals.
-            [result, weight] => {
-                (result, weight.as_f64()?.clamp(0.0, TOTAL_WEIGHT_MAX as f64) as i64)
-            }
-            _ => return None,
-        };
-        total += weight;
-        weighted.push((result, total));
-    }
-    if !(1..=TOTAL_WEIGHT_MAX).contains(&total) {
-        return None;
-    }
-
-    // Scales the 32-bit hash to a number below the total weight.
-    let chosen = (i64::from(hash(key.as_bytes())) * total) >> 32;
-    weighted.into_iter().find(|&(_, end)| chosen < end).map(|(result, _)| result)
-}
-
-/// The flag's key and the targeting key. Without a targeting key there is no subject to distribute.
-fn default_key(root: &DataValue<'_>) -> Option<String> {
-    let targeting_key = root.get("targetingKey")?.as_str().filter(|key| !key.is_empty())?;
-    let flag_key =
-        root.get("$flagd").and_then(|flagd| flagd.get("flagKey")).and_then(DataValue::as_str);
-    Some(flag_key.unwrap_or_default().to_owned() + targeting_key)
-}
-
-/// MurmurHash3 for x86 with 32 bits and seed 0, which all implementations of flagd use.
-fn hash(mut bytes: &[u8]) -> u32 {
-    murmur3::murmur3_32(&mut bytes, 0).expect("reading from memory cannot fail")
+    rename_operators(&mut rule, &is_replaced);
+    ENGINE.compile(&rule)
 }
 
 /// Compares semantic versions.
@@ -164,19 +114,5 @@ impl CustomOperator for TextTest {
             [DataValue::String(text), DataValue::String(part)] => arena.bool((self.0)(text, part)),
             _ => arena.null(),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_hash_is_that_of_other_implementations() {
-        for (text, expected) in
-            [("", 0), ("hello", 0x248B_FA47), ("foo", 0xF6A5_C420), ("ab", 0x9BBF_D75F)]
-        {
-            assert_eq!(hash(text.as_bytes()), expected, "{text:?}");
-        }
     }
 }

@@ -136,6 +136,7 @@ pub(crate) fn check_rule(
             .filter(|name| name.len() > 2)
             .find(|name| strsim::osa_distance(name, operator) <= 2)
         {
+            _ if operator == "fractionalEvaluation" => "its name is now \"fractional\"".into(),
             Some(name) => format!("did you mean {name:?}?"),
             None => format!("expected {}", one_of(names)),
         };

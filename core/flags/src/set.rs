@@ -16,6 +16,7 @@ use serde_json::{Map, Value, value::RawValue};
 
 use crate::{
     budget::{Budget, TEXT_BYTES_PER_STEP},
+    fractional::HashVersion,
     metering::Rule,
     references::{DOCUMENT_MAX, Size, resolve},
     text::{Members, Problem, problem_at, shortened, step, syntax_problem, text},
@@ -140,14 +141,39 @@ impl FlagSet {
         &self.metadata
     }
 
+    /// Returns the metadata of a flag together with those of the set. The flag's own have
+    /// precedence.
+    pub fn merged_metadata(&self, of_flag: &Map<String, Value>) -> Map<String, Value> {
+        let mut merged = self.metadata.clone();
+        merged.extend(of_flag.clone());
+        merged
+    }
+
+    /// Returns what `fractional` hashes in a flag.
+    ///
+    /// Errors: the metadata name an unknown version.
+    pub(crate) fn hash_version(&self, flag: &Flag) -> Result<HashVersion, String> {
+        match HashVersion::of(&flag.metadata)? {
+            Some(version) => Ok(version),
+            None => Ok(HashVersion::of(&self.metadata)?.unwrap_or(HashVersion::V2)),
+        }
+    }
+
+    /// All flags as they are written, in the order of their names.
+    pub(crate) fn definitions(&self) -> impl Iterator<Item = (&str, &RawValue)> {
+        self.flags.iter().map(|(name, definition)| (name.as_str(), &*definition.text))
+    }
+
     /// The names of flags that are new, gone, or defined differently than in another version of the
     /// document, in order.
     pub fn changed_since(&self, older: &Self) -> Vec<String> {
         let same_evaluators = self.evaluators == older.evaluators;
+        let same_hash = HashVersion::of(&self.metadata) == HashVersion::of(&older.metadata);
         let mut compared = Size::default();
         let mut same = |name: &str| match (self.flags.get(name), older.flags.get(name)) {
             (Some(new), Some(old)) => {
-                (new.text.get() == old.text.get() && (same_evaluators || !new.has_references()))
+                let same_rules = same_evaluators || !new.has_references();
+                (new.text.get() == old.text.get() && same_rules && same_hash)
                     || self.has_same_meaning(new.flag(), older, old.flag(), &mut compared)
             }
             _ => false,
@@ -163,6 +189,9 @@ impl FlagSet {
     fn has_same_meaning(&self, new: &Flag, older: &Self, old: &Flag, compared: &mut Size) -> bool {
         let limit = Size { values: 2 * DOCUMENT_MAX.values, bytes: 2 * DOCUMENT_MAX.bytes };
         if compared.check(limit).is_err() && (new.targeting.is_some() || old.targeting.is_some()) {
+            return false;
+        }
+        if new.targeting.is_some() && self.hash_version(new) != older.hash_version(old) {
             return false;
         }
 
@@ -209,7 +238,7 @@ impl FlagSet {
 
         let (resolved, size) = self.resolve(rule);
         let compiled = resolved.and_then(|rule| {
-            Rule::compile(rule).map_err(|error| {
+            Rule::compile(rule, self.hash_version(flag)?).map_err(|error| {
                 format!("the targeting is invalid: {}", shortened(&error.to_string()))
             })
         });

@@ -77,6 +77,9 @@ pub(crate) fn syntax_problem(text: &str, error: &serde_json::Error) -> Problem {
         _ if text[at..].starts_with(['/', '#']) => {
             "JSON has no comments; use a property such as \"$comment\""
         }
+        _ if text.trim_start().starts_with("flags:") => {
+            "this is YAML, which only `quorate flags` reads: `set` publishes it as JSON"
+        }
         "trailing comma" => "expected another value after the comma, or no comma",
         "recursion limit exceeded" => "expected at most 127 levels of objects and arrays",
         "key must be a string" => "expected a name in double quotes",

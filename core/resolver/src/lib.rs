@@ -15,7 +15,7 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     net::{SocketAddr, ToSocketAddrs},
-    sync::{Arc, LazyLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -73,9 +73,28 @@ struct Failure(io::ErrorKind, String);
 impl Resolver {
     /// The machine's resolver. All callers in this process share its lookups.
     pub fn system() -> &'static Self {
-        static SYSTEM: LazyLock<Resolver> =
-            LazyLock::new(|| Resolver::new(|host| host.to_socket_addrs().map(Iterator::collect)));
-        &SYSTEM
+        Self::of_process(std::process::id())
+    }
+
+    /// A forked child gets a resolver of its own. It would otherwise wait for a lookup whose thread
+    /// exists only in its parent.
+    fn of_process(pid: u32) -> &'static Self {
+        struct OfProcess {
+            pid: u32,
+            resolver: Resolver,
+            child: OnceLock<Box<Self>>,
+        }
+        static FIRST: OnceLock<OfProcess> = OnceLock::new();
+
+        let new = || {
+            let resolver = Resolver::new(|host| host.to_socket_addrs().map(Iterator::collect));
+            OfProcess { pid, resolver, child: OnceLock::new() }
+        };
+        let mut process = FIRST.get_or_init(new);
+        while process.pid != pid {
+            process = process.child.get_or_init(|| Box::new(new()));
+        }
+        &process.resolver
     }
 
     /// Creates a separate resolver around a function that may block.
@@ -256,6 +275,14 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn each_process_has_a_resolver_of_its_own() {
+        let own = Resolver::system();
+        let child = Resolver::of_process(std::process::id() + 1);
+        assert!(Arc::ptr_eq(&own.names, &Resolver::system().names));
+        assert!(!Arc::ptr_eq(&own.names, &child.names));
+    }
 
     /// A name server that answers when the test lets it.
     #[derive(Default)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -94,8 +95,20 @@ def connect_options(
 
 
 def holder_meta(meta: Any) -> Any:
-    """By default a holder is described by its host and process, as on the command line."""
-    return {"host": socket.gethostname(), "pid": os.getpid()} if meta is None else meta
+    """By default a holder is described by its host, process and program, as on the command line."""
+    if meta is not None:
+        return meta
+    return {"host": socket.gethostname(), "pid": os.getpid(), "program": _program()}
+
+
+def _program() -> str:
+    """Returns the name of the script, of the package that ``-m`` runs, or of the interpreter."""
+    script = sys.argv[0] if sys.argv else ""
+    if script in ("", "-", "-c"):
+        script = sys.executable or "python"
+    folder, name = os.path.split(script)
+    # A file's name needn't be UTF-8.
+    return (os.path.basename(folder) if name == "__main__.py" else name).encode(errors="replace").decode()
 
 
 def create_options(

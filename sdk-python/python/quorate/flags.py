@@ -6,6 +6,8 @@ type, the default in the call counts.
 
 from __future__ import annotations
 
+import os
+import weakref
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -143,10 +145,11 @@ class FlagSnapshot(FlagValues):
 
 
 class Flags(FlagValues):
-    """The flags of an app, which follow the cluster. ``Client.flags`` opens them."""
+    """The flags of an app, which follow the cluster, also in a forked child. ``Client.flags`` opens them."""
 
     def __init__(self, native: _native.Flags) -> None:
         self._native = native
+        _open.add(self)
 
     def __repr__(self) -> str:
         status = self.status
@@ -188,3 +191,16 @@ class Flags(FlagValues):
     async def wait_until_live(self, timeout: Seconds) -> Bool:
         """Waits until the values come from the cluster. Returns False if the time is over before."""
         return await result(self._native.wait_until_live(milliseconds("timeout", timeout) or 0))
+
+
+_open: weakref.WeakSet[Flags] = weakref.WeakSet()
+
+
+def _follow_in_child() -> None:
+    """The first use in a child connects. A worker that is idle at first must not begin with old values."""
+    for flags in list(_open):
+        flags._native.snapshot()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_follow_in_child)

@@ -10,6 +10,7 @@ It answers from memory, so it never waits for the network.
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Mapping, Sequence
 from typing import Any, TypeVar
@@ -42,6 +43,8 @@ class _Events:
         self._ended = threading.Event()
         self._lock = threading.RLock()
         self._is_stale = False
+        self._pid = os.getpid()
+        self._start_status = ProviderStatus.READY
         # The status that OpenFeature has. While it is NOT_READY, OpenFeature would overwrite ours.
         self._status = ProviderStatus.NOT_READY
 
@@ -50,9 +53,22 @@ class _Events:
 
     def started(self, status: ProviderStatus) -> None:
         """Takes over the status after OpenFeature has set it to the result of the start."""
+        self._start_status = status
         threading.Thread(target=self._follow_start, args=(status,), daemon=True).start()
 
+    def in_this_process(self) -> _Events:
+        """Returns new events in a forked child, which has none of its parent's threads."""
+        if self._pid == os.getpid() or self._ended.is_set():
+            return self
+
+        self._pid = os.getpid()
+        events = _Events(self._provider, self._flags)
+        events.started(self._start_status if self._status == ProviderStatus.NOT_READY else self._status)
+        return events
+
     def stop(self) -> None:
+        if self._pid != os.getpid():
+            return
         self._ended.set()
         self._changes.stop()
         self._staleness.stop()
@@ -128,8 +144,12 @@ class QuorateProvider(AbstractProvider):
     def shutdown(self) -> None:
         if self._events is not None:
             self._events.stop()
+            self._events = None
 
     def _resolve(self, name: str, kind: str, default: T, context: EvaluationContext | None) -> FlagResolutionDetails[T]:
+        if (events := self._events) is not None and (own := events.in_this_process()) is not events:
+            self._events = own
+
         attributes: dict[str, Any] | None = None
         if context is not None:
             attributes = dict(context.attributes)

@@ -82,6 +82,8 @@ class Server:
         """What ``quorate.connect`` takes."""
         self.zookeeper = ",".join(started["zookeeper"])
         """The addresses for ZooKeeper's clients."""
+        self.http: list[str] = started["http"]
+        """The address of each node's HTTP port."""
 
     def _first_line(self) -> bytes:
         stream = self._process.stdout

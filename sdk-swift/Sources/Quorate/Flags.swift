@@ -30,7 +30,7 @@ public struct FlagEvaluation: Sendable {
     public let errorCode: String?
     /// What is wrong, in a sentence; empty if nothing is.
     public let errorMessage: String
-    /// The flag's metadata.
+    /// The metadata of the flag and of its set.
     public let metadata: [String: JSONValue]
 }
 
@@ -190,15 +190,18 @@ extension QuorateClient {
     ///
     /// - Parameters:
     ///   - cache: The folder where the newest values are kept for the next start.
+    ///   - cacheOwner: Whose cache it is, such as the app or its user. Without it, a new token has a new cache.
     ///   - context: What targeting rules know about the user or device.
     ///   - defaults: A flag document that the app brings along.
     public func flags(
-        _ name: String, cache: URL? = nil, context: FlagContext = [:], defaults: Data? = nil
+        _ name: String, cache: URL? = nil, cacheOwner: String? = nil, context: FlagContext = [:],
+        defaults: Data? = nil
     ) async throws -> Flags {
         let context = try encoded("context", context)
         return Flags(
             native: try immediate {
-                try native.flags(set: name, cache: cache?.path, context: context, defaults: defaults)
+                try native.flags(
+                    set: name, cache: cache?.path, cacheOwner: cacheOwner, context: context, defaults: defaults)
             })
     }
 

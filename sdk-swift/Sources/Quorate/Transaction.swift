@@ -29,7 +29,10 @@ public struct Comparison: Sendable {
     }
 }
 
-/// A step of a transaction.
+/// A step of a transaction, by a name that Foundation doesn't have too.
+public typealias TransactionStep = Operation
+
+/// A step of a transaction. In a file that imports Foundation, call it ``TransactionStep``.
 public struct Operation: Sendable {
     let native: Step
 

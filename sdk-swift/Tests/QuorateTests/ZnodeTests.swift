@@ -100,7 +100,8 @@ import Testing
             ], then: [])
         #expect(holds.succeeded)
         do {
-            try await client.transaction(then: [.set("/txn", Data()), .delete("/txn/none")])
+            let steps: [TransactionStep] = [.set("/txn", Data()), .delete("/txn/none")]
+            try await client.transaction(then: steps)
             Issue.record("the second step can't succeed")
         } catch let error as QuorateError {
             #expect(error.step == 1 && error.code == .noNode && error.retry == .never && !error.maybeApplied)

@@ -7,6 +7,7 @@
 //! | publish a document | `publish.rs`, `identity.rs` |
 //! | compare two versions | `difference.rs` |
 //! | check a document against the set's JSON Schema | `schema.rs` |
+//! | read a file in YAML | `yaml.rs` |
 //! | evaluate a flag | `evaluate.rs` |
 //!
 //! Texts from files and from the cluster are printed without control characters, which a terminal
@@ -41,12 +42,14 @@ mod history;
 mod identity;
 mod publish;
 pub(crate) mod schema;
+mod yaml;
 
 pub use arguments::Commands;
 use difference::differences;
 use history::{Record, Set, State};
 use identity::explained;
 use publish::{Source, publish};
+use yaml::Definitions;
 
 /// Maximum number of names in a message.
 const NAMES_SHOWN: usize = 20;
@@ -80,8 +83,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 }
 
 fn check(output: Output, file: &str) -> Outcome {
-    let content = read_file(file)?;
-    match quorate_flags::check(&content) {
+    match Definitions::read(file, &read_file(file)?).and_then(|definitions| definitions.check()) {
         Ok(flags) if output.is_json() => {
             output.show(&json!({"valid": true, "flags": flags.names().count()}))
         }
@@ -136,12 +138,16 @@ fn read_file(file: &str) -> Outcome<Vec<u8>> {
     Ok(content)
 }
 
-/// A valid document from a file, in UTF-8.
+/// A valid document from a file, as JSON in UTF-8.
 fn read_document(file: &str) -> Outcome<Bytes> {
-    let content = read_file(file)?;
-    quorate_flags::check(&content).map_err(|problems| invalid(file, &problems))?;
-    let text = quorate_flags::text(&content).map_err(|problem| invalid(file, &[problem]))?;
-    Ok(text.into_owned().into())
+    let definitions = read_definitions(file)?;
+    definitions.check().map_err(|problems| invalid(file, &problems))?;
+    Ok(definitions.json.into())
+}
+
+/// Reads a file with flags in JSON or YAML, without checking the flags.
+fn read_definitions(file: &str) -> Outcome<Definitions> {
+    Definitions::read(file, &read_file(file)?).map_err(|problems| invalid(file, &problems))
 }
 
 async fn get(globals: &Globals, name: String, version: Option<u32>) -> Outcome {

@@ -27,7 +27,7 @@ use clap::{Args, Subcommand};
 use futures::{StreamExt, stream::FuturesUnordered};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_client::{Client, Error, recipes::RECIPES_ROOT};
-use quorate_model::{Code, Create, Retry, Step, StepReply, Write, path};
+use quorate_model::{Code, Create, Retry, Step, StepReply, path};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -487,10 +487,19 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         let steps = client.multi(vec![Step::CreateIfAbsent(folder)]).await?;
         // An earlier import has stored a file here. The topmost znode is excluded: its data may
         // come from another client.
-        let was_file = matches!(steps[..], [StepReply::Existed { stat }] if stat.data_length > 0)
-            && !item.is_top;
+        let was_file = match steps[..] {
+            [StepReply::Existed { .. }] if item.is_top => false,
+            [StepReply::Existed { stat }] if stat.data_length > 0 => true,
+            // A stat doesn't distinguish an empty file from an empty folder.
+            [StepReply::Existed { stat }] if stat.num_children == 0 => match client.get(path).await
+            {
+                Err(error) if error.code() == Code::NoAuth => false,
+                node => node?.data.is_some(),
+            },
+            _ => false,
+        };
         if was_file {
-            client.submit_write(Write::Set { path: path.clone(), data: None, version: -1 }).await?;
+            client.clear(path).await?;
             large_files::sweep(client, path, None).await?;
         }
         return Ok(Stored { bytes: 0, in_parts: false, replaced: was_file });

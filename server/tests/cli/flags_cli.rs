@@ -555,3 +555,19 @@ fn endless_files_and_rules_are_refused() {
     let text = setup.error("quorate flags eval --file slow.json f", 1);
     assert!(text.contains("too many steps"), "{text}");
 }
+
+#[test]
+fn a_file_in_yaml_is_checked_evaluated_compared_and_published_as_json() {
+    let setup = Setup::new();
+    let yaml = "flags:\n  banner:\n    state: ENABLED\n    variants: {on: true, off: false}\n    \
+                defaultVariant: off\n";
+    setup.write("app.yaml", yaml);
+    setup.write("next.yml", yaml.replace("Variant: off", "Variant: on"));
+
+    assert_eq!(setup.run("quorate flags check app.yaml"), "app.yaml is valid: 1 flag\n");
+    assert!(setup.run("quorate flags eval --file next.yml banner").contains("true"));
+    setup.run("quorate flags set app - < app.yaml");
+    let stored: Value = serde_json::from_str(&setup.run("quorate flags get app")).expect("JSON");
+    assert_eq!(stored["flags"]["banner"]["defaultVariant"], "off");
+    assert!(setup.run("quorate flags diff app next.yml").contains("banner: changed"));
+}

@@ -47,12 +47,15 @@ fn an_import_follows_files_that_became_folders_and_leaves_nothing_of_what_was_re
     let import = || cluster.run(&["import", "dir", &text(&source), "--at", "/c"]);
     fs::create_dir_all(source.join("d")).expect("folders");
     write("app", "A");
+    write("empty", "");
     write("d/x", "B");
     assert!(import().status.success());
 
     fs::remove_file(source.join("app")).expect("ours");
     fs::create_dir(source.join("app")).expect("a folder");
     write("app/main", "new");
+    fs::remove_file(source.join("empty")).expect("ours");
+    fs::create_dir(source.join("empty")).expect("a folder");
     fs::remove_dir_all(source.join("d")).expect("ours");
     write("d", "flat");
     let again = import();
@@ -66,6 +69,7 @@ fn an_import_follows_files_that_became_folders_and_leaves_nothing_of_what_was_re
     });
     let copy = text(&dir.path().join("copy"));
     assert_eq!(cluster.json(&["export", "dir", "/c", &copy])["failed"], 0, "folders have no data");
+    assert!(dir.path().join("copy/empty").is_dir(), "also one that was an empty file");
 
     // The quota refuses a file in parts, and no parts are left behind.
     fs::remove_dir_all(&source).expect("ours");
@@ -231,6 +235,7 @@ async fn locks_are_listed_with_their_hosts_however_many_wait() {
         holders[0]["meta"]["host"].is_string() && holders[0]["meta"]["pid"].is_u64(),
         "{holders}"
     );
+    assert_eq!(holders[0]["meta"]["program"], "sh");
 
     let client = Client::connect(&cluster.endpoints).await.expect("connects");
     let guard = client.lock("busy").acquire().await.expect("it is free");

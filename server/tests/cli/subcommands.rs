@@ -7,6 +7,7 @@
 use std::{
     fs,
     io::{BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
     path::Path,
     process::{Child, Command, Stdio},
     sync::{Arc, Mutex},
@@ -190,6 +191,54 @@ fn empty(data: &Path) -> (KilledOnDrop, String) {
     command.args(["serve", "--listen", &client, "--peer-listen", &peer, "--http-listen", &http]);
     command.args(["--zookeeper-listen", "", "--data"]).arg(data).stderr(Stdio::null());
     (KilledOnDrop(command.spawn().expect("a node starts")), peer)
+}
+
+#[test]
+fn a_benchmark_leaves_out_a_first_host_that_has_failed() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], true);
+    let scratch = dir.path().to_str().expect("UTF-8");
+    let failed = format!("127.0.0.1:{}", quorate_seam::free_ports(1).expect("a free port")[0]);
+
+    let native = cluster.endpoints.trim_start_matches("quorate://");
+    for (protocol, host) in [("native", native), ("zookeeper", &cluster.zookeeper)] {
+        let target = format!("{failed},{host}");
+        let load = ["bench", "put", "--clients", "2", "--count", "20", "--dir", scratch];
+        let output =
+            cluster.run(&[&load[..], &["--protocol", protocol, "--target", &target]].concat());
+
+        let remarks = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{remarks}");
+        assert!(remarks.contains(&format!("{failed} can't be reached")), "{remarks}");
+    }
+    assert_eq!(cluster.json(&["ls", "/"]), json!(["quorate", "zookeeper"]));
+}
+
+#[test]
+fn a_benchmark_reports_although_its_first_host_fails_during_the_load() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], true);
+    let node = cluster.endpoints.trim_start_matches("quorate://").to_owned();
+
+    // The first host passes on three connections and is gone: the probe, the preparation, the load.
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let target = format!("{},{node}", listener.local_addr().expect("bound"));
+    std::thread::spawn(move || {
+        for client in listener.incoming().take(3) {
+            let client = client.expect("a connection");
+            let server = TcpStream::connect(&node).expect("the node listens");
+            for (from, to) in [(&client, &server), (&server, &client)] {
+                let mut from = from.try_clone().expect("a socket");
+                let mut to = to.try_clone().expect("a socket");
+                std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            }
+        }
+    });
+
+    let scratch = dir.path().to_str().expect("UTF-8");
+    let load = ["bench", "put", "--clients", "1", "--count", "20", "--dir", scratch];
+    measured("put", &cluster.json(&[&load[..], &["--target", &target]].concat()));
+    assert_eq!(cluster.json(&["ls", "/"]), json!(["quorate", "zookeeper"]));
 }
 
 #[test]

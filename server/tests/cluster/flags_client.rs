@@ -248,7 +248,8 @@ async fn a_revoked_token_stops_updates_but_not_the_app() {
     let secret = timeout(TIMEOUT, creating).await.expect("in time");
     let client = Client::builder()
         .sessionless()
-        .token(&secret)
+        // As it is read from a file.
+        .token(&format!("{secret}\n"))
         .connect_lazy(&cluster.target())
         .expect("connects");
     let flags = client.flags("app").open().expect("a name");
@@ -258,4 +259,45 @@ async fn a_revoked_token_stops_updates_but_not_the_app() {
     until("it is reported", async || flags.status().problem.contains("not updated")).await;
     publisher.set("/flags/app", document(false, "two")).await.expect("sets");
     assert_eq!(flags.string("title", ""), "one");
+}
+
+#[tokio::test]
+async fn a_cache_with_an_owner_outlives_the_token() {
+    let (cluster, _publisher) = cluster_with(&document(true, "one")).await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let open_as = |client: &Client, owner: &str| {
+        client.flags("app").cache(folder.path()).cache_owner(owner).open().expect("a name")
+    };
+    let _first = open_as(&device(&cluster.target()), "ann");
+    until("it is cached", async || !cached_files(folder.path()).is_empty()).await;
+
+    // The cluster refuses this token, so values can come only from the cache.
+    let builder = Client::builder().sessionless().token("qt_unknown");
+    let updated = builder.connect_lazy(&cluster.target()).expect("a connection string");
+    assert_eq!(open_as(&updated, "ann").string("title", "default"), "one");
+    assert_eq!(open_as(&updated, "bob").string("title", "default"), "default");
+    assert_eq!(open(&updated, folder.path()).string("title", "default"), "default");
+}
+
+#[tokio::test]
+async fn details_have_the_metadata_of_the_set_and_a_key_that_is_no_text_is_reported() {
+    let rollout = json!({
+        "state": "ENABLED",
+        "variants": {"on": true, "off": false},
+        "defaultVariant": "off",
+        "targeting": {"fractional": [["on", 100]]},
+        "metadata": {"team": "shop"},
+    });
+    let set = json!({"flags": {"rollout": rollout}, "metadata": {"version": "7", "team": "all"}});
+    let (cluster, _publisher) = cluster_with(&set.to_string()).await;
+    let flags = device(&cluster.target()).flags("app").open().expect("a name");
+    assert!(flags.wait_until_live(TIMEOUT).await);
+    let mut problems = Box::pin(flags.problems());
+
+    let context = Context::from_json(r#"{"targetingKey": 42}"#).expect("an object");
+    let found = flags.snapshot().resolve("rollout", Kind::Boolean, Some(&context));
+    assert_eq!(json!(found.metadata), json!({"version": "7", "team": "shop"}));
+    assert_eq!((found.value, found.reason), (Some(json!(false)), "DEFAULT"));
+    let problem = next(&mut problems).await;
+    assert!(problem.contains("\"rollout\"") && problem.contains("is not a text"), "{problem}");
 }

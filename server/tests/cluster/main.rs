@@ -10,6 +10,7 @@ mod flags_client;
 mod flags_serving;
 mod frames;
 mod grants;
+mod holders;
 mod namespaces;
 mod node;
 mod out_of_service;

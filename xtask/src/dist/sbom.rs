@@ -49,7 +49,8 @@ pub(super) fn write(file: &Path) -> Result<()> {
 
 /// Returns the component for the source of an interpreter. Both have the MIT licence.
 fn interpreter(pin: &Pin) -> Value {
-    let reference = format!("pkg:{}/{}@{}", pin.registry, pin.package, pin.version.replace('+', "%2B"));
+    let reference =
+        format!("pkg:{}/{}@{}", pin.registry, pin.package, pin.version.replace('+', "%2B"));
     json!({
         "type": "library",
         "bom-ref": reference,

@@ -108,7 +108,9 @@ impl Machine {
 
 fn install_npm(root: &Path) -> Result<()> {
     let mut install = Command::new("npm");
-    install.args(["install", "--global", "--ignore-scripts", NPM, "--prefix"]).arg(root.join("usr"));
+    install
+        .args(["install", "--global", "--ignore-scripts", NPM, "--prefix"])
+        .arg(root.join("usr"));
     quiet(install).map(drop)
 }
 

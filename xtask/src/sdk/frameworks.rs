@@ -1,5 +1,5 @@
 //! The step `frameworks`: the SDKs for Python and Node with real servers, pools, bundlers and test
-//! runners, and the examples `web-service` and `worker-pool`.
+//! runners, the examples `web-service` and `worker-pool`, flagd's providers, and kazoo's own tests.
 //!
 //! The frameworks come from PyPI and npm, with the versions and checksums of the lock files in
 //! `examples/frameworks`. They are kept in `target/tools`, apart from the SDKs' own tools, so that

@@ -131,6 +131,7 @@ impl Admin {
     /// Adds a credential, as [`Builder::credential`](crate::Builder::credential) takes it: `token`
     /// and its secret, or `digest` and `user:password`.
     pub fn credential(mut self, scheme: &str, secret: &str) -> Self {
+        let secret = if scheme == TOKEN { secret.trim() } else { secret };
         self.credentials.push((scheme.into(), secret.into()));
         self
     }

@@ -226,6 +226,12 @@ impl CreateCall {
         self
     }
 
+    /// Stores no data, which ZooKeeper's clients read as null instead of as empty data.
+    pub fn without_data(mut self) -> Self {
+        self.create.data = None;
+        self
+    }
+
     /// Appends the parent's counter to the name, with ten digits.
     pub fn sequential(mut self) -> Self {
         self.create.sequential = true;
@@ -522,6 +528,13 @@ impl Client {
             Write::Set { path: path.into(), data: Some(data.into()), version: -1 },
             new_stat,
         )
+    }
+
+    /// Removes a znode's data. ZooKeeper's clients then read null instead of empty data.
+    ///
+    /// Errors: as [`Client::set`].
+    pub fn clear(&self, path: impl Into<String>) -> VersionedCall<Stat> {
+        self.versioned(Write::Set { path: path.into(), data: None, version: -1 }, new_stat)
     }
 
     /// Removes a childless znode.

@@ -198,12 +198,13 @@ impl Follower {
 
         let mut changed = Vec::new();
         lock(&self.shared.reported).clear();
-        self.shared.values.send_modify(|values| {
-            let values = Arc::make_mut(values);
+        self.shared.update(|values| {
             let before = values.set.as_ref().or(values.defaults.as_ref());
             changed = set.changed_since(before.unwrap_or(&Arc::default()));
             (values.set, values.source, values.version) = (Some(set), Source::Live, version);
+            values.document = document.clone();
             values.confirmed = Some(Confirmed::Now);
+            true
         });
         self.shared.set_problem(String::new());
         self.shared.send_changes(changed);
@@ -217,12 +218,9 @@ impl Follower {
 
     /// The cluster has the values that we have, and reports changes from now on.
     async fn confirm(&mut self) {
-        self.shared.values.send_if_modified(|values| {
+        self.shared.update(|values| {
             let changed = values.confirmed != Some(Confirmed::Now) || values.source != Source::Live;
-            if changed {
-                let values = Arc::make_mut(values);
-                (values.confirmed, values.source) = (Some(Confirmed::Now), Source::Live);
-            }
+            (values.confirmed, values.source) = (Some(Confirmed::Now), Source::Live);
             changed
         });
         if self
@@ -237,10 +235,10 @@ impl Follower {
     /// Changes are not reported any more: the values begin to age.
     async fn unconfirmed(&mut self) {
         let now = self.shared.client.inner.shared.clock.now_ms();
-        let aged = self.shared.values.send_if_modified(|values| {
+        let aged = self.shared.update(|values| {
             let current = values.confirmed == Some(Confirmed::Now);
             if current {
-                Arc::make_mut(values).confirmed = Some(Confirmed::At(now, Duration::ZERO));
+                values.confirmed = Some(Confirmed::At(now, Duration::ZERO));
             }
             current
         });

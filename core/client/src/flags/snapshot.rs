@@ -8,7 +8,7 @@ use std::{
 use quorate_flags::{Context, EvaluationError, Kind};
 use serde_json::{Map, Value};
 
-use super::{Confirmed, Shared, Values};
+use super::{Confirmed, Shared, Values, fork};
 
 /// Where values come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct Resolution {
     pub source: Source,
     /// How old it may be: see [`Snapshot::age`].
     pub age: Option<Duration>,
-    /// The flag's metadata.
+    /// The metadata of the flag and of its set. The flag's own have precedence.
     pub metadata: Map<String, Value>,
 }
 
@@ -59,12 +59,23 @@ pub struct Snapshot {
     shared: Arc<Shared>,
     values: Arc<Values>,
     unix_time: u64,
+    /// Whether problems of flags are reported. That needs a lock, so a forked process doesn't.
+    reports: bool,
 }
 
 impl Snapshot {
     pub(super) fn new(shared: Arc<Shared>, values: Arc<Values>) -> Self {
         let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
-        Self { shared, values, unix_time }
+        Self { shared, values, unix_time, reports: true }
+    }
+
+    /// Returns the same values for a process that was forked from the one that has made this
+    /// snapshot. The child must neither use nor drop the original.
+    pub fn copy_after_fork(&self) -> Self {
+        let now = self.shared.client.inner.shared.clock.now_ms();
+        let defaults = self.shared.options.defaults.as_deref().and_then(fork::parsed);
+        let values = Arc::new(Values { defaults, ..self.values.copy(now) });
+        Self { values, reports: false, ..self.clone() }
     }
 
     /// Returns the value of a boolean flag.
@@ -103,6 +114,8 @@ impl Snapshot {
     /// for this evaluation.
     pub fn resolve(&self, name: &str, kind: Kind, context: Option<&Context>) -> Resolution {
         self.evaluate(name, kind, context, |evaluated, source| {
+            let Values { set, defaults, .. } = &*self.values;
+            let set = if source == Source::Default { defaults } else { set };
             let age = if source == Source::Default { None } else { self.age() };
             match evaluated {
                 Ok(found) => Resolution {
@@ -112,7 +125,10 @@ impl Snapshot {
                     error: None,
                     source: if found.value.is_some() { source } else { Source::Default },
                     age,
-                    metadata: found.metadata.clone(),
+                    metadata: set
+                        .as_ref()
+                        .map(|set| set.merged_metadata(found.metadata))
+                        .unwrap_or_default(),
                 },
                 Err(error) => Resolution {
                     value: None,
@@ -143,7 +159,10 @@ impl Snapshot {
         let mut result = (Err(EvaluationError::FlagNotFound), Source::Default);
         for (set, source) in [(set, *source), (defaults, Source::Default)] {
             let Some(set) = set else { continue };
-            result = (set.evaluate(name, kind, context, self.unix_time), source);
+            let (evaluated, warning) =
+                set.evaluate_with_warning(name, kind, context, self.unix_time);
+            warning.into_iter().for_each(|warning| self.report(warning));
+            result = (evaluated, source);
             if !matches!(result.0, Err(EvaluationError::FlagNotFound)) {
                 break;
             }
@@ -151,9 +170,15 @@ impl Snapshot {
 
         match &result.0 {
             Err(EvaluationError::FlagNotFound) | Ok(_) => {}
-            Err(error) => self.shared.report(error.to_string()),
+            Err(error) => self.report(error.to_string()),
         }
         convert(result.0, result.1)
+    }
+
+    fn report(&self, problem: String) {
+        if self.reports {
+            self.shared.report(problem);
+        }
     }
 
     /// The names of all flags, in order.

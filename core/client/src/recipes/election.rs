@@ -14,7 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Args, EventAction, FromPayload, Guard, Instance, Payload, Value, check_holder, check_range,
-    guard::Grant, observe, or_none, payload,
+    guard::Grant,
+    holders::{explain_timeout, holder_name},
+    observe, or_none, payload,
 };
 use crate::{client::Client, types::error::Result};
 
@@ -156,7 +158,18 @@ impl Election {
     ///
     /// Errors: as [`Lock::acquire`](super::lock::Lock::acquire).
     pub async fn campaign(&self) -> Result<Guard> {
-        Ok(self.grant(None).await?.obtain(self.timeout).await?.0)
+        match self.grant(None).await?.obtain(self.timeout).await {
+            Ok((guard, _)) => Ok(guard),
+            Err(error) => Err(explain_timeout(error, self.obstacle()).await),
+        }
+    }
+
+    /// Returns a text that names the leader.
+    async fn obstacle(&self) -> Result<Option<String>> {
+        Ok(self.leader().await?.map(|leader| {
+            let name = holder_name(&self.instance.client, leader.session, leader.data.as_ref());
+            format!("the leader of {:?} is {:?} of {name}", self.key, leader.holder)
+        }))
     }
 
     /// Leads if there is no leader; returns `None` otherwise.

@@ -10,7 +10,9 @@ use quorate_model::Zxid;
 use serde::Deserialize;
 
 use super::{
-    Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_key, guard::Grant,
+    Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_key,
+    guard::Grant,
+    holders::{default_meta, explain_timeout, held_by},
     layout, observe, or_none,
 };
 use crate::{
@@ -64,7 +66,8 @@ impl Lock {
         self
     }
 
-    /// Metadata that other clients see of this holder; at most 4 KiB.
+    /// Metadata that other clients see of this holder; at most 4 KiB. By default it has `host`,
+    /// `pid` and `program`; null is none.
     pub fn meta(mut self, meta: impl Into<Payload>) -> Self {
         self.meta = Some(meta.into());
         self
@@ -79,9 +82,24 @@ impl Lock {
     /// Waits for its turn and acquires the lock. Dropping the future gives up its place.
     ///
     /// Errors: `BadArguments`; `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): not
-    /// granted in time; `SessionExpired`; those of [`Client::call`].
+    /// granted in time, and the message names the holder; `SessionExpired`; those of
+    /// [`Client::call`].
     pub async fn acquire(&self) -> Result<Guard> {
-        Ok(self.grant(None)?.obtain(self.timeout).await?.0)
+        match self.grant(None)?.obtain(self.timeout).await {
+            Ok((guard, _)) => Ok(guard),
+            Err(error) => Err(explain_timeout(error, self.obstacle()).await),
+        }
+    }
+
+    /// Returns a text that names the holder of the first key that has one.
+    async fn obstacle(&self) -> Result<Option<String>> {
+        for key in &self.keys {
+            let (holders, _) = self.instance.list("holders", Args::key(key)?).await?;
+            if let Some(text) = held_by(&self.instance.client, key, &holders) {
+                return Ok(Some(text));
+            }
+        }
+        Ok(None)
     }
 
     /// Acquires it if it is free and no other acquire waits; returns `None` otherwise.
@@ -99,7 +117,7 @@ impl Lock {
             .clone()
             .with("mode", mode)
             .with("wait-ms", wait_ms)
-            .with_meta("meta", &self.meta)?;
+            .with_meta("meta", &self.meta.clone().or_else(|| Some(default_meta())))?;
         let instance = self.instance.clone();
         Ok(Grant {
             instance,

@@ -65,6 +65,7 @@ pub mod counter;
 pub mod election;
 pub mod group;
 mod guard;
+mod holders;
 pub mod layout;
 pub mod lock;
 mod payload;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_range,
     guard::{Grant, Granted},
+    holders::{default_meta, explain_timeout, held_by},
     layout, millis, observe, or_none,
 };
 use crate::{
@@ -77,7 +78,8 @@ impl Semaphore {
         self
     }
 
-    /// Metadata that other clients see of this holder; at most 4 KiB.
+    /// Metadata that other clients see of this holder; at most 4 KiB. By default it has `host`,
+    /// `pid` and `program`; null is none.
     pub fn meta(mut self, meta: impl Into<Payload>) -> Self {
         self.meta = Some(meta.into());
         self
@@ -94,7 +96,12 @@ impl Semaphore {
     /// Errors: `BadArguments`; `LimitExceeded`: more permits than there are; `Conflict`: another
     /// limit; as [`Lock::acquire`](super::lock::Lock::acquire).
     pub async fn acquire(&self) -> Result<Guard> {
-        Ok(self.grant(None, None)?.obtain(self.timeout).await?.0)
+        let obstacle =
+            async { Ok(held_by(&self.instance.client, &self.key, &self.holders().await?)) };
+        match self.grant(None, None)?.obtain(self.timeout).await {
+            Ok((guard, _)) => Ok(guard),
+            Err(error) => Err(explain_timeout(error, obstacle).await),
+        }
     }
 
     /// Acquires the permits if they are free and no other acquire waits before it; returns `None`
@@ -149,7 +156,8 @@ impl Semaphore {
             .with("holder", holder)
             .with("permits", self.permits)
             .with("limit", self.limit);
-        args.with("wait-ms", wait_ms).with_ms("lease-ms", lease).with_meta("meta", &self.meta)
+        let meta = self.meta.clone().or_else(|| Some(default_meta()));
+        args.with("wait-ms", wait_ms).with_ms("lease-ms", lease).with_meta("meta", &meta)
     }
 
     fn grant(&self, wait_ms: Option<u64>, lease: Option<Duration>) -> Result<Grant> {

@@ -14,6 +14,7 @@ use quorate_proto::convert::{
 
 use super::{calls::WITHDRAW_GRACE_MS, *};
 
+mod credentials;
 mod loss;
 mod model;
 mod parked;

@@ -3,6 +3,7 @@
 
 pub(crate) mod connect;
 pub mod error;
+pub(crate) mod home;
 pub mod hosts;
 pub mod json;
 pub(crate) mod namespace;

@@ -34,6 +34,7 @@ use tokio_rustls::{
 use crate::types::{
     connect::{Connect, Io},
     error::{Error, Result},
+    home,
     hosts::{UNSAFE_TOKEN, is_local},
     sync::lock,
     text_file,
@@ -107,7 +108,7 @@ impl Tls {
 
     /// The CA that signed the nodes' certificates, as a PEM file; it may hold several.
     pub fn ca_file(mut self, path: impl AsRef<Path>) -> Self {
-        self.ca = Some(Pem::File(path.as_ref().into()));
+        self.ca = Some(Pem::File(home::expanded(path.as_ref())));
         self
     }
 
@@ -119,13 +120,13 @@ impl Tls {
 
     /// This program's own certificate, with its chain, as a PEM file.
     pub fn cert_file(mut self, path: impl AsRef<Path>) -> Self {
-        self.cert = Some(Pem::File(path.as_ref().into()));
+        self.cert = Some(Pem::File(home::expanded(path.as_ref())));
         self
     }
 
     /// The private key of that certificate, as a PEM file.
     pub fn key_file(mut self, path: impl AsRef<Path>) -> Self {
-        self.key = Some(Pem::File(path.as_ref().into()));
+        self.key = Some(Pem::File(home::expanded(path.as_ref())));
         self
     }
 

@@ -14,8 +14,8 @@ kazoo's own implementation, such as ``protocol.paths``.
 Refused: SASL, ``client_id``, ``keyfile_password`` and ``verify_certs=False``. Without effect:
 ``handler``, ``read_only``, ``randomize_hosts``, ``connection_retry`` and ``check_hostname``.
 
-Different: ``add_auth`` replaces the session, so it must come before the first ephemeral znode. The
-value None is stored as empty data. ``set_hosts`` takes effect at the next ``start``.
+Different: ``add_auth`` with a token replaces the session, so it must come before the first ephemeral
+znode. ``set_hosts`` takes effect at the next ``start``.
 """
 
 from __future__ import annotations

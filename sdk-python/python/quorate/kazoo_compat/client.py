@@ -13,8 +13,8 @@ from functools import partial
 from types import NoneType
 from typing import Any, Literal, TypeVar, overload
 
-from .. import sync
-from .._options import Tls
+from .. import sync, values
+from .._options import Tls, create_options
 from ..errors import AuthFailedError as CredentialsError
 from ..errors import BadArgumentsError as ArgumentError
 from ..errors import QuorateError
@@ -277,9 +277,9 @@ class KazooClient:
     def add_auth(self, scheme: str, credential: str) -> bool:
         """Adds an identity, such as ``("digest", "ann:secret")``. Raises AuthFailedError.
 
-        A session of Quorate has its credentials from the beginning, so this replaces the session.
-        Watches go on, and listeners aren't called. If the session owns ephemeral znodes, it stays
-        as it is, and ConfigurationError is raised.
+        With a digest the session stays. A token replaces it: watches go on, and listeners aren't
+        called. If the session owns ephemeral znodes then, it stays as it is, and ConfigurationError
+        is raised.
         """
         _check(str, scheme=scheme, credential=credential)
 
@@ -292,16 +292,22 @@ class KazooClient:
                 return True
 
             auth_data = {*(self.auth_data or _environment_credentials()), (scheme, credential)}
-            try:
-                connection = self._connect(auth_data, START_TIMEOUT)
-            except (ArgumentError, CredentialsError) as error:
-                raise from_quorate(error) from error
-            except QuorateError as error:
-                raise ConnectionLoss(str(error)) from error
-
-            session.replace_connection(connection)
+            user, colon, password = credential.partition(":")
+            if scheme == "digest" and user and colon:
+                with session.call() as connection:
+                    result(connection._native.add_digest(user, password))
+            else:
+                session.replace_connection(self._connect_again(auth_data))
             self.auth_data = auth_data
         return True
+
+    def _connect_again(self, auth_data: Iterable[tuple[str, str]]) -> Connection:
+        try:
+            return self._connect(auth_data, START_TIMEOUT)
+        except (ArgumentError, CredentialsError) as error:
+            raise from_quorate(error) from error
+        except QuorateError as error:
+            raise ConnectionLoss(str(error)) from error
 
     @property
     def connected(self) -> bool:
@@ -456,26 +462,25 @@ class KazooClient:
         makepath: bool = False,
         include_data: bool = False,
     ) -> str | tuple[str, ZnodeStat]:
-        """Returns the path of the new znode, and with ``include_data`` its stat.
-
-        The value None is stored as empty data.
-        """
+        """Returns the path of the new znode, and with ``include_data`` its stat."""
         _check(bool, ephemeral=ephemeral, sequence=sequence)
         _check(bool, makepath=makepath, include_data=include_data)
         path = absolute(path, sequence)
-        data = b"" if value is None else value
-        options: dict[str, Any] = {"ephemeral": ephemeral, "sequential": sequence, "acl": self._acl(acl)}
+        entries = self._acl(acl)
+        options = create_options(ephemeral, False, None, sequence, entries)
 
         while True:
             try:
                 with self._call() as connection:
-                    node = connection.create(path, data, **options)
+                    native = connection._native
+                    call = native.create_null(path, options) if value is None else native.create(path, value, options)
+                    node = values.node(result(call))
                 return (node.path, ZnodeStat.of(node.stat)) if include_data else node.path
             except NoNodeError:
                 if not makepath:
                     raise
                 makepath = False
-                self._create_missing(path.rpartition("/")[0] or "/", options["acl"])
+                self._create_missing(path.rpartition("/")[0] or "/", entries)
 
     def ensure_path(self, path: str, acl: Iterable[ACL] | None = None) -> str | bool:
         """Creates a znode and those above it, where they are missing.
@@ -522,7 +527,7 @@ class KazooClient:
         return None if stat is None else ZnodeStat.of(stat)
 
     def get(self, path: str, watch: Watcher | None = None) -> tuple[bytes | Any, ZnodeStat]:
-        """Returns data and stat. The data are None if a client of ZooKeeper has stored null."""
+        """Returns data and stat. The data are None if None was stored."""
         path = absolute(path)
 
         # The SDK's own ``get`` returns null as empty data.
@@ -552,10 +557,10 @@ class KazooClient:
         return (names, self.get(path)[1]) if include_data else names
 
     def set(self, path: str, value: bytes | None, version: int = -1) -> ZnodeStat:
-        """The value None is stored as empty data."""
-        data = b"" if value is None else value
         with self._call() as connection:
-            return ZnodeStat.of(connection.set(absolute(path), data, version=version))
+            if value is None:
+                return ZnodeStat.of(Stat(*result(connection._native.set_null(absolute(path), version))))
+            return ZnodeStat.of(connection.set(absolute(path), value, version=version))
 
     def delete(self, path: str, version: int = -1, recursive: bool = False) -> bool:
         """Deletes a znode. With ``recursive`` there is no error if it doesn't exist."""

@@ -17,7 +17,7 @@ pub enum Commands {
     ///
     /// Example: quorate flags check app.json
     Check {
-        /// The file with the definitions; - reads standard input.
+        /// The file with the definitions, in JSON or YAML; - reads standard input.
         file: String,
     },
     /// Publish a file as the new version of a flag set.
@@ -110,7 +110,7 @@ pub struct Set {
     /// The flag set: letters, digits, -, _ and . ; it is created if it doesn't exist.
     #[arg(value_parser = set_name)]
     pub(super) set: String,
-    /// The file with the definitions; - reads standard input.
+    /// The file with the definitions, in JSON or YAML; - reads standard input.
     pub(super) file: String,
     /// Publish only if this is the current version, so that no later change is overwritten.
     #[arg(long, short = 'v', value_name = "VERSION")]

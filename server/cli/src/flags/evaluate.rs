@@ -12,7 +12,7 @@ use super::{
     arguments::{self, Eval},
     cell, current,
     history::Set,
-    invalid, listed, read_file,
+    invalid, listed, read_definitions,
 };
 use crate::{
     Globals, connect,
@@ -36,7 +36,7 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
 
     let (place, document, flag) = match (file, &names[..]) {
         (Some(file), [flag]) => {
-            let document = read_file(&file)?;
+            let document = read_definitions(&file)?.json;
             (file, document.into(), flag)
         }
         (None, [set, flag]) => {
@@ -68,9 +68,11 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
 
     let now =
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-    let result = flags
-        .evaluate(flag, Kind::Any, &context, now)
-        .map_err(|error| Failure::failed(printable::line(&error.to_string())))?;
+    let (result, warning) = flags.evaluate_with_warning(flag, Kind::Any, &context, now);
+    if let Some(warning) = warning {
+        output.remark(&printable::line(&warning));
+    }
+    let result = result.map_err(|error| Failure::failed(printable::line(&error.to_string())))?;
     let decision = flags.explain(flag, &context, now);
     let (pointer, rule) = decision.map(|decision| (decision.pointer, decision.rule)).unzip();
 

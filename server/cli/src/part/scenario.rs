@@ -20,7 +20,12 @@ use super::member::{MemberSettings, index_or_insert};
 /// Maximum number of partitions of a resource, as in a cluster.
 const PARTITIONS_MAX: u32 = 128 * PAGE_PARTITIONS;
 
-/// Maximum number of members of a group, as in a cluster.
+/// Maximum number of replicas of all resources together: as many as the partitions of the largest
+/// group in a cluster.
+const REPLICAS_TOTAL_MAX: u64 = 1_000 * PARTITIONS_MAX as u64;
+
+/// Maximum number of members, with those that are lost. A group in a cluster has at most 2,000 at
+/// one time.
 const MEMBERS_MAX: usize = 8_000;
 
 /// A scenario as it is written in the file.
@@ -130,6 +135,8 @@ pub(super) struct SimulatedGroup {
     descriptions: BTreeMap<u16, DescribedMember>,
     /// Whether resources without a strategy are external.
     is_external_by_default: bool,
+    /// The replicas of all resources.
+    replicas: u64,
     names: Group,
 }
 
@@ -293,6 +300,9 @@ impl SimulatedGroup {
         };
         let seat = settings.seat(&mut self.names)?;
 
+        if self.members.len() + count.map_or(1, |count| count as usize) > MEMBERS_MAX {
+            return Err(format!("count: a scenario has {MEMBERS_MAX} members at most"));
+        }
         let ids = match count {
             None => vec![id],
             Some(count) => (1..=count).map(|number| format!("{id}{number}")).collect(),
@@ -302,9 +312,6 @@ impl SimulatedGroup {
         for id in ids {
             if self.members.contains_key(&id) {
                 return Err(format!("id: there is a member `{id}` already"));
-            }
-            if self.members.len() >= MEMBERS_MAX {
-                return Err(format!("count: a group has {MEMBERS_MAX} members at most"));
             }
             let number =
                 u16::try_from(self.members.len() + 1).map_err(|_| "count: too many members")?;
@@ -346,6 +353,15 @@ impl SimulatedGroup {
         }
         if self.names.resources.contains(&text.name) {
             return Err(format!("name: there is a resource `{}` already", text.name));
+        }
+
+        self.replicas += u64::from(text.partitions) * u64::from(text.replicas);
+        if self.replicas > REPLICAS_TOTAL_MAX {
+            return Err(format!(
+                "partitions: all resources have {} replicas, limit {REPLICAS_TOTAL_MAX}; simulate \
+                 fewer",
+                self.replicas
+            ));
         }
 
         self.names.resources.push(text.name);
@@ -434,6 +450,21 @@ mod tests {
         ] {
             let error = read(text, false).expect_err(text);
             assert!(error.contains(expected), "{text}\n--\n{error}");
+        }
+    }
+
+    #[test]
+    fn a_scenario_may_reach_its_limits_and_no_more() {
+        let scenario = |resources: usize, members: usize| {
+            let resource = |n| format!("[[resources]]\nname = \"r{n}\"\npartitions = 32768\n");
+            let resources: String = (0..resources).map(resource).collect();
+            read(&format!("{resources}[[members]]\nid = \"m\"\ncount = {members}"), false).map(drop)
+        };
+
+        assert_eq!(scenario(1_000, 8_000), Ok(()));
+        assert!(scenario(1_001, 1).expect_err("too large").contains("limit 32768000"));
+        for members in [8_001, 65_535] {
+            assert!(scenario(1, members).expect_err("too many").contains("8000 members at most"));
         }
     }
 

@@ -4,7 +4,11 @@
 //! It uses the same planner as clusters do. Time isn't simulated, because the duration of a move
 //! depends on the application.
 
-use std::path::PathBuf;
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
 
 use quorate_client::recipes::assignment::planner::{
     self, Event, Outcome as Result, Plan, Problem, simulate_with,
@@ -20,6 +24,9 @@ use crate::{
     Globals,
     exit::{Exit, Failure, Outcome},
 };
+
+/// Maximum size of a scenario, in bytes.
+const FILE_MAX_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Arguments of `simulate`.
 #[derive(Clone, Debug, clap::Args)]
@@ -101,21 +108,29 @@ fn step(
     Ok(row)
 }
 
+/// Reads a file, or standard input for `-`.
+fn read_scenario(path: &Path) -> io::Result<String> {
+    let source: Box<dyn Read> = match path.to_str() {
+        Some("-") => Box::new(io::stdin()),
+        _ => Box::new(File::open(path)?),
+    };
+
+    let text = io::read_to_string(source.take(FILE_MAX_BYTES + 1))?;
+    if text.len() as u64 > FILE_MAX_BYTES {
+        let why = format!("too large, limit {FILE_MAX_BYTES} bytes; use `count` for many members");
+        return Err(io::Error::other(why));
+    }
+    Ok(text)
+}
+
 /// Runs a scenario.
 ///
 /// Errors: Usage, with line and field; NotFound if the file doesn't exist.
 pub(super) fn run(globals: &Globals, args: Simulate) -> Outcome {
     let path = args.scenario;
-    let text = match path.to_str() {
-        Some("-") => std::io::read_to_string(std::io::stdin()),
-        _ => std::fs::read_to_string(&path),
-    };
-    let text = text.map_err(|error| {
-        let exit = if error.kind() == std::io::ErrorKind::NotFound {
-            Exit::NotFound
-        } else {
-            Exit::Failed
-        };
+    let text = read_scenario(&path).map_err(|error| {
+        let exit =
+            if error.kind() == io::ErrorKind::NotFound { Exit::NotFound } else { Exit::Failed };
         Failure::new(exit, format!("{}: {error}", path.display()))
     })?;
 
@@ -141,4 +156,15 @@ pub(super) fn run(globals: &Globals, args: Simulate) -> Outcome {
         output.remark(&format!("\n{LEGEND}"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_file_is_refused() {
+        let refused = read_scenario(Path::new("/dev/zero")).expect_err("too large");
+        assert!(refused.to_string().contains("limit 16777216 bytes"), "{refused}");
+    }
 }

@@ -36,8 +36,8 @@ pub enum Commands {
     Run {
         /// Name of the election.
         key: String,
-        /// Data that other clients see, such as an address: JSON or text; by default the host and
-        /// process id.
+        /// Data that other clients see, such as an address: JSON or text; by default the host,
+        /// process id and command.
         #[arg(long)]
         data: Option<OsString>,
         /// Priority, 0 to 999; the highest is elected first.
@@ -110,7 +110,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
         Commands::Run { key, data, priority, id, session, command } => {
-            let data = values::holder_meta(globals, &data)?;
+            let data = values::holder_meta(globals, &data, &command)?;
             let request = async |client: &Client, time_left: Option<Duration>| {
                 let mut election = client
                     .election(&key)

@@ -37,8 +37,8 @@ pub enum Commands {
         /// Acquire a shared lock, which several clients can hold.
         #[arg(long)]
         shared: bool,
-        /// Description of this holder for other clients: JSON or text; by default its host and
-        /// process id.
+        /// Description of this holder for other clients: JSON or text; by default its host,
+        /// process id and command.
         #[arg(long)]
         meta: Option<OsString>,
         /// Session and instance.
@@ -93,7 +93,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
         Commands::Run { key, also, shared, meta, session, command } => {
-            let meta = holder_meta(globals, &meta)?;
+            let meta = holder_meta(globals, &meta, &command)?;
             let request = async |client: &Client, time_left: Option<Duration>| {
                 let keys = std::iter::once(key.clone()).chain(also);
                 let mut lock = client.lock_all(keys).on(session.name("lock")).meta(meta);

@@ -31,8 +31,8 @@ pub enum Commands {
         /// Total number of permits. If the semaphore exists with another number, this is refused.
         #[arg(long)]
         limit: Option<u64>,
-        /// Description of this holder for other clients: JSON or text; by default its host and
-        /// process id.
+        /// Description of this holder for other clients: JSON or text; by default its host,
+        /// process id and command.
         #[arg(long)]
         meta: Option<OsString>,
         /// Session and instance.
@@ -92,7 +92,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
         Commands::Run { key, permits, limit, meta, session, command } => {
-            let meta = holder_meta(globals, &meta)?;
+            let meta = holder_meta(globals, &meta, &command)?;
             let request = async |client: &Client, time_left: Option<Duration>| {
                 let mut semaphore = client
                     .semaphore(&key)

@@ -79,13 +79,21 @@ pub(super) fn optional_meta(
 }
 
 /// Returns the description of a holder for other clients. By default this is the host and process
-/// id, with which the process can be found.
-pub(super) fn holder_meta(globals: &Globals, argument: &Option<OsString>) -> Outcome<Payload> {
+/// id, with which the process can be found, and the name of its command.
+pub(super) fn holder_meta(
+    globals: &Globals,
+    argument: &Option<OsString>,
+    command: &[OsString],
+) -> Outcome<Payload> {
     if let Some(argument) = argument {
         return meta(globals, argument);
     }
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    Ok(Payload::from(serde_json::json!({"host": host, "pid": std::process::id()})))
+    let program = command.first().and_then(|program| std::path::Path::new(program).file_name());
+    let program = program.map(|name| name.to_string_lossy());
+    Ok(Payload::from(
+        serde_json::json!({"host": host, "pid": std::process::id(), "program": program}),
+    ))
 }
 
 /// How a value is printed.

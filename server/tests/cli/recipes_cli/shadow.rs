@@ -81,7 +81,10 @@ fn a_shadow_run_reports_differences_and_changes_nothing() {
     assert_eq!(printed.count(), 10);
     let functions = lines.last().and_then(|summary| summary["functions"].as_array());
     let acquire = &functions.expect("a summary")[0];
-    assert_eq!((&acquire["function"], &acquire["differences"]), (&json!("call acquire"), &json!(12)));
+    assert_eq!(
+        (&acquire["function"], &acquire["differences"]),
+        (&json!("call acquire"), &json!(12))
+    );
 
     setup.wait_for_remark("text", "only counted");
     as_text.send(Signal::INT);

@@ -151,7 +151,7 @@ async fn follow(
     ));
     let arrived = Arc::new(AtomicUsize::new(0));
 
-    let hosts = context::target(globals)?.hosts;
+    let hosts = super::hosts::reachable(globals, &context::target(globals)?.hosts)?;
     let devices = (0..count as usize).map(|number| {
         let host = &hosts[number % hosts.len()];
         let path = path.as_str();

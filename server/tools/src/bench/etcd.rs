@@ -18,7 +18,7 @@ use quorate_cli::{
 };
 
 use super::{
-    Args, Load,
+    Args, Load, hosts,
     pace::Pace,
     run::{CONNECTS_AT_ONCE, Part, Run, Tally},
 };
@@ -53,15 +53,16 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
         ));
     }
 
+    let hosts = hosts::reachable(globals, &hosts)?;
     let run = &Run::new(args, &hosts, format!("/bench-{}", std::process::id()));
     let etcd = Etcd { globals, run };
     // Fails at once if the server is of another kind.
     block_on(async { etcd.connect(0).await?.put(&run.watched(), &run.data).await })?;
 
     let tally = run.measure(|part| block_on(etcd.work(part)));
-    if !args.keep {
-        block_on(async { etcd.connect(0).await?.delete_below(&run.root).await })?;
-    }
+    hosts::clean_up(globals, run, async |host| {
+        etcd.connect(host).await?.delete_below(&run.root).await
+    });
     tally
 }
 

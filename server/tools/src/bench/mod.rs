@@ -26,6 +26,7 @@ mod devices;
 mod etcd;
 mod floor;
 mod grants;
+mod hosts;
 mod native;
 mod pace;
 mod run;

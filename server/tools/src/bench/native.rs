@@ -10,7 +10,7 @@ use quorate_cli::{Globals, block_on, connect, context, exit::Outcome};
 use quorate_client::{Client, Error, Watch, WatchItem, recipes::queue::Item};
 
 use super::{
-    Args, Load,
+    Args, Load, hosts,
     pace::Pace,
     run::{CONNECTS_AT_ONCE, Part, Run, Tally},
 };
@@ -42,16 +42,14 @@ pub(super) fn run_during(
     args: &Args,
     meanwhile: Option<&(dyn Fn() + Sync)>,
 ) -> Outcome<Tally> {
-    let hosts = context::target(globals)?.hosts;
+    let hosts = hosts::reachable(globals, &context::target(globals)?.hosts)?;
     let mut run = Run::new(args, &hosts, format!("/bench-{}", std::process::id()));
     run.meanwhile = meanwhile;
     let run = &run;
     let native = || Native { globals, run, data: Bytes::copy_from_slice(&run.data) };
     block_on(native().prepare())?;
     let tally = run.measure(|part| block_on(native().work(part)));
-    if !args.keep {
-        block_on(native().clean_up())?;
-    }
+    hosts::clean_up(globals, run, async |host| native().clean_up(host).await);
     tally
 }
 
@@ -80,9 +78,9 @@ impl Native<'_> {
     }
 
     /// Deletes what the load created. A queue stays if a failure left items in it.
-    async fn clean_up(&self) -> Outcome {
+    async fn clean_up(&self, host: usize) -> Outcome {
         let args = self.run.args;
-        let client = self.connect(0).await?;
+        let client = self.connect(host).await?;
         client.delete_tree(self.run.root.as_str()).await?;
         for number in 0..args.keys.min(args.clients) as usize {
             let key = self.key(number);
@@ -236,9 +234,10 @@ impl Native<'_> {
     }
 }
 
-/// A dropped guard releases its lock together with the next request.
+/// A dropped guard releases its lock together with the next request. It has no metadata, like
+/// the locks that it is compared with.
 async fn lock(client: &Client, key: &str) -> Result<(), Error> {
-    client.lock(key).acquire().await.map(drop)
+    client.lock(key).meta(serde_json::Value::Null).acquire().await.map(drop)
 }
 
 async fn elect(client: &Client, key: &str) -> Result<(), Error> {

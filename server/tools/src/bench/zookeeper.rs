@@ -29,7 +29,7 @@ use quorate_model::{Acl, path};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Args, Load, contend,
+    Args, Load, contend, hosts,
     pace::Pace,
     run::{CONNECTS_AT_ONCE, Part, Phase, REPLY_TIMEOUT, Run, Tally, until},
 };
@@ -51,7 +51,8 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
     let target = args.target.as_deref().ok_or_else(|| {
         Failure::usage("ZooKeeper's protocol needs --target HOST:PORT, several servers with commas")
     })?;
-    let target = Target::parse(target)?;
+    let mut target = Target::parse(target)?;
+    target.hosts = hosts::reachable(globals, &target.hosts)?;
 
     // Ten thousand connections need more files than the usual limit of a thousand.
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
@@ -65,9 +66,10 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
     let run = &run;
     block_on(prepare(globals, &target, run))?;
     let tally = run.measure(|part| block_on(work(run, part)));
-    if !args.keep {
-        block_on(clean_up(globals, &target, &run.root))?;
-    }
+    hosts::clean_up(globals, run, async |host| {
+        let at_host = Target { hosts: vec![run.host(host).to_owned()], ..target.clone() };
+        clean_up(globals, &at_host, &run.root).await
+    });
     tally
 }
 

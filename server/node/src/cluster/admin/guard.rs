@@ -20,7 +20,7 @@ use super::{
     revocation::Permit,
     service::{About, status},
 };
-use crate::node::NodeContext;
+use crate::{http::flags::SyncService, node::NodeContext};
 
 /// Calls that need no permission: those of sessions, which are checked in apply; those that read
 /// feature flags, which are checked per flag set; those that show the cluster's status; and those
@@ -187,6 +187,9 @@ where
         request.extensions_mut().insert(caller.clone());
 
         let call = request.uri().path().to_owned();
+        if let Some(refusal) = SyncService::refusal_of_rpc_mode(&call) {
+            return Box::pin(std::future::ready(Ok(refusal.into_http())));
+        }
         let Some(permission) = permission_of(&call) else {
             // The connection may be older than the revocation of its certificate.
             if let Err(error) = access::check_certificate(&self.context, &caller) {

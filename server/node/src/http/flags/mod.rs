@@ -22,11 +22,9 @@ use std::{
 use arc_swap::Guard;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use prost::Message;
 use quorate_common::{counters::Meters, tls::TlsEndpoint};
 use quorate_flags::{FLAGS_ROOT, FlagSet, Problem};
 use quorate_model::{Acl, Answer, Identity, Read, Zxid};
-use quorate_proto::flagd::SyncFlagsResponse;
 use quorate_seam::{Clock, WorkerKind};
 use quorate_tree::{Subject, View};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -66,13 +64,9 @@ impl Document {
     /// Errors: why it cannot be used.
     fn parse(data: &[u8]) -> Result<Self, Problem> {
         let flags = FlagSet::parse(data)?;
-        let text = quorate_flags::text(data)?.into_owned();
-        let encoded = SyncFlagsResponse { flag_configuration: text }.encode_to_vec();
-        // The header has one byte that says that the message isn't compressed, and four with its
-        // length: a znode has at most 1 MiB.
-        let head =
-            [&[0], &u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_be_bytes()[..]].concat();
-        Ok(Self { flags, message: [head, encoded].concat().into() })
+        let message =
+            sync::document_message(&flags.text_for_providers(&quorate_flags::text(data)?));
+        Ok(Self { flags, message })
     }
 }
 

@@ -220,8 +220,7 @@ fn value(
     answer.extend(found.variant.map(|variant| ("variant".into(), variant.into())));
     answer.extend(found.value.map(|value| ("value".into(), value.clone())));
 
-    let mut metadata = flags.metadata().clone();
-    metadata.extend(found.metadata.clone());
+    let metadata = flags.merged_metadata(found.metadata);
     if !metadata.is_empty() {
         answer.insert("metadata".into(), metadata.into());
     }

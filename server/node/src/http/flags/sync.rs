@@ -23,7 +23,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
 use hyper::body::Frame;
 use prost::Message;
 use quorate_common::auth::Caller;
-use quorate_proto::flagd::SyncFlagsRequest;
+use quorate_proto::flagd::{SyncFlagsRequest, SyncFlagsResponse};
 use tokio::time::timeout;
 use tonic::{Code, Status, body::Body, server::NamedService};
 
@@ -39,6 +39,10 @@ const REQUEST_DEADLINE: Duration = Duration::from_secs(15);
 /// Size of a message's header: whether it is compressed, and its length.
 const HEAD_BYTES: usize = 5;
 
+/// Field 2 as an empty `google.protobuf.Struct`: the attributes that a server adds to each context.
+/// Quorate adds none, but flagd always sends the field, and its provider for Python needs it.
+const NO_ATTRIBUTES: [u8; 2] = [0x12, 0x00];
+
 /// The metadata key by which newer providers send the selector.
 const SELECTOR: &str = "flagd-selector";
 
@@ -52,6 +56,18 @@ impl SyncService {
     /// Creates the service for the flag sets of a node.
     pub fn new(context: Arc<NodeContext>) -> Self {
         Self { context }
+    }
+
+    /// Returns the answer to a provider in RPC mode, if this is the path of one of its calls.
+    pub(crate) fn refusal_of_rpc_mode(path: &str) -> Option<Status> {
+        let is_evaluation =
+            path.starts_with("/flagd.evaluation.") || path.starts_with("/schema.v1.");
+        is_evaluation.then(|| {
+            Status::unimplemented(
+                "Quorate doesn't evaluate flags over gRPC; use the provider's in-process mode \
+                 (FLAGD_RESOLVER=in-process), or OFREP on the HTTP port",
+            )
+        })
     }
 }
 
@@ -81,10 +97,8 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
     let follows = match parts.uri.path().rsplit('/').next() {
         Some("SyncFlags") => true,
         Some("FetchAllFlags") => false,
-        // Older providers need an answer before they read flags; the message is empty.
-        Some("GetMetadata") => {
-            return Ok(response(stream::iter([Ok(Bytes::from_static(&[0; HEAD_BYTES]))])));
-        }
+        // Some providers need an answer before they read flags.
+        Some("GetMetadata") => return Ok(response(stream::iter([Ok(framed(&NO_ATTRIBUTES))]))),
         _ => {
             return Err(Status::unimplemented(
                 "the service has the calls SyncFlags, FetchAllFlags and GetMetadata",
@@ -120,6 +134,20 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
         || Status::failed_precondition("the flag set is invalid; `quorate flags check` shows why");
     let document = reading.current().await.map_err(status)?.ok_or_else(invalid)?;
     Ok(response(stream::iter([Ok(document.message.clone())])))
+}
+
+/// Returns a document as a gRPC message. It answers `FetchAllFlags` too, whose clients skip the
+/// second field.
+pub(super) fn document_message(text: &str) -> Bytes {
+    let mut encoded = SyncFlagsResponse { flag_configuration: text.into() }.encode_to_vec();
+    encoded.extend(NO_ATTRIBUTES);
+    framed(&encoded)
+}
+
+/// Returns a message after its header: one byte that says that it isn't compressed, and its length.
+fn framed(message: &[u8]) -> Bytes {
+    let length = u32::try_from(message.len()).expect("a document has a few MiB at most");
+    [&[0], &length.to_be_bytes()[..], message].concat().into()
 }
 
 /// Reads the only message of a request.
