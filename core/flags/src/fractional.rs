@@ -117,19 +117,14 @@ fn cbor_subject<'a, 'b>(
     args: Arguments<'a, 'b>,
     root: &DataValue<'_>,
 ) -> Option<(Vec<u8>, Arguments<'a, 'b>)> {
-    let mut bytes = Vec::new();
     let (first, rest) = args.split_first()?;
     match first {
         DataValue::Null => None,
         DataValue::Array(_) => {
             let keys = default_keys(root)?.map(DataValue::String);
-            cbor::put_value(&mut bytes, &DataValue::Array(&keys));
-            Some((bytes, args))
+            Some((cbor::encoded(&DataValue::Array(&keys)), args))
         }
-        value => {
-            cbor::put_value(&mut bytes, value);
-            Some((bytes, rest))
-        }
+        value => Some((cbor::encoded(value), rest)),
     }
 }
 
