@@ -271,19 +271,13 @@ class Client {
   /** Acquires the lock of a key, or of several keys together. */
   async lock(keys, options) {
     const { signal, ...more } = check.options(options, { ...locking, timeoutMs: check.count })
-    return acquire(this.#native, 'lock', { ...lockKeys(keys), ...holderDefaults, ...more }, signal, LockLease)
+    return acquire(this.#native, 'lock', lockArguments(keys, more), signal, LockLease)
   }
 
   /** Acquires a lock if it is free; returns null otherwise. */
   async tryLock(keys, options) {
     const { signal, ...more } = check.options(options, locking)
-    return acquire(
-      this.#native,
-      'lock',
-      { ...lockKeys(keys), ...holderDefaults, ...more, try: true },
-      signal,
-      LockLease,
-    )
+    return acquire(this.#native, 'lock', { ...lockArguments(keys, more), try: true }, signal, LockLease)
   }
 
   /** Runs `body` while a lock is held. If the lock is lost, this rejects with LeaseLostError. */
@@ -379,6 +373,11 @@ class Client {
 
 function lockKeys(keys) {
   return Array.isArray(keys) ? { keys: check.texts('keys', keys) } : { key: check.text('key', keys) }
+}
+
+/** A shared lock has no default metadata: the recipe of 0.1.0 runs out of fuel when it serves 40 such waiters. */
+function lockArguments(keys, options) {
+  return { ...lockKeys(keys), ...(options.shared ? {} : holderDefaults), ...options }
 }
 
 module.exports = { Client }

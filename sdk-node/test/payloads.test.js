@@ -50,4 +50,7 @@ test('a holder is described by its host and process', async (t) => {
     for (const [holder] of holders) assert.deepEqual(holder.meta, expected)
     for (const lease of leases) await lease.release()
   }
+
+  await client.lock('shared', { shared: true })
+  assert.equal((await client.lockHolders('shared'))[0].meta, null)
 })

@@ -53,3 +53,6 @@ def test_a_holder_is_described_by_its_host_and_process(observer, key, monkeypatc
         for recipe in (observer.lock(key, meta=meta), observer.semaphore(key, 1, meta=meta)):
             with recipe:
                 assert [holder.meta for holder in recipe.holders()] == [expected]
+
+    with observer.lock(key, shared=True):
+        assert [holder.meta for holder in observer.lock(key).holders()] == [None]

@@ -147,7 +147,7 @@ pub(crate) enum Command {
     ConnectForReaders,
     Pause,
     Resume,
-    AddDigest(bytes::Bytes, tokio::sync::oneshot::Sender<crate::Result<()>>),
+    AddDigest(bytes::Bytes, oneshot::Sender<Result<(), Error>>),
 }
 
 /// Receives the result of a call.

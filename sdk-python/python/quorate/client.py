@@ -335,12 +335,13 @@ class Client:
         """A lock. With several keys all are acquired at once, without deadlocks.
 
         ``timeout``: how long to wait for it. ``meta``: any JSON that others see in ``holders`` and ``waiters``;
-        by default ``host``, ``pid`` and ``program``.
+        unless the lock is shared, the default has ``host``, ``pid`` and ``program``.
         """
         if not keys or not all(isinstance(key, str) for key in keys):
             raise TypeError("lock() needs one or more keys, each a str")
         key: dict[str, Any] = {"key": keys[0]} if len(keys) == 1 else {"keys": keys}
-        args = {"shared": shared, "meta": holder_meta(meta), "instance": instance}
+        # The recipe of 0.1.0 runs out of fuel when it serves 40 shared waiters with metadata.
+        args = {"shared": shared, "meta": meta if shared else holder_meta(meta), "instance": instance}
         return Lock(self._for_recipe(), {**key, **args, "timeout_ms": milliseconds("timeout", timeout)})
 
     def semaphore(

@@ -36,11 +36,13 @@ async fn holders_name_their_process_and_a_timeout_names_the_holder() -> Result<(
     let _permit = holder.semaphore("s").limit(1).acquire().await?;
     let _lead = holder.election("e").id("ann").campaign().await?;
     let _bare = holder.lock("bare").meta(Value::Null).acquire().await?;
+    let _shared = holder.lock("shared").shared().acquire().await?;
 
     let meta = waiter.lock("l").holders().await?.remove(0).meta.expect("the default");
     assert_eq!(meta["pid"], std::process::id());
     assert!(meta["program"].as_str().is_some_and(|name| name.starts_with("cluster-")), "{meta}");
     assert_eq!(waiter.lock("bare").holders().await?[0].meta, None);
+    assert_eq!(waiter.lock("shared").holders().await?[0].meta, None, "old recipes can't afford it");
 
     let process = format!("session {session} (host {}, process {})", meta["host"], meta["pid"]);
     let both = waiter.lock_all(["free", "l"]).timeout(SHORT);

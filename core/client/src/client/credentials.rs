@@ -26,8 +26,8 @@ impl Client {
     /// Adds the identity `digest:user:...` for all later calls, as ZooKeeper's `addAuth` does. The
     /// session stays, with everything that it holds.
     ///
-    /// Errors: `BadArguments` for a user that a node would refuse; `LimitExceeded` beyond 14 credentials;
-    /// `ClientClosed`.
+    /// Errors: `BadArguments` for a user that a node would refuse; `LimitExceeded` beyond 14
+    /// credentials; `ClientClosed`.
     pub async fn add_digest(&self, user: &str, password: &str) -> Result<()> {
         // A refused credential would end the session.
         let limit = ACL_ID_MAX_BYTES / 2;

@@ -160,7 +160,7 @@ impl Election {
     pub async fn campaign(&self) -> Result<Guard> {
         match self.grant(None).await?.obtain(self.timeout).await {
             Ok((guard, _)) => Ok(guard),
-            Err(error) => Err(explain_timeout(error, self.obstacle()).await),
+            Err(error) => Err(explain_timeout(&self.instance.client, error, self.obstacle()).await),
         }
     }
 

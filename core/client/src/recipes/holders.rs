@@ -10,11 +10,12 @@ use serde_json::{Value, json};
 use super::{Holder, Payload};
 use crate::{
     client::Client,
+    session::State,
     types::error::{Error, Result},
 };
 
 /// How much a timeout may be delayed by asking for the holders.
-const LOOKUP_MAX: Duration = Duration::from_secs(1);
+const LOOKUP_MAX: Duration = Duration::from_millis(250);
 
 /// Returns the metadata of a holder that has none of its own: its host, process and program.
 pub(super) fn default_meta() -> Payload {
@@ -36,12 +37,15 @@ fn host_name() -> Option<String> {
 /// If an error is the timeout of a wait, adds the text of `obstacle` to it. The error stays as it
 /// is if that can't be read in time.
 pub(super) async fn explain_timeout(
+    client: &Client,
     error: Error,
     obstacle: impl Future<Output = Result<Option<String>>>,
 ) -> Error {
-    if (error.code(), error.retry()) != (Code::OperationTimeout, Retry::Safe) {
+    let has_waited = (error.code(), error.retry()) == (Code::OperationTimeout, Retry::Safe);
+    if !has_waited || client.state() != State::Connected {
         return error;
     }
+
     // Boxed, so that the future of every acquire doesn't have the size of this rare one.
     match tokio::time::timeout(LOOKUP_MAX, Box::pin(obstacle)).await {
         Ok(Ok(Some(text))) => error.with_remark(&text),

@@ -66,8 +66,8 @@ impl Lock {
         self
     }
 
-    /// Metadata that other clients see of this holder; at most 4 KiB. By default it has `host`,
-    /// `pid` and `program`; null is none.
+    /// Metadata that other clients see of this holder; at most 4 KiB. Unless the lock is shared,
+    /// the default has `host`, `pid` and `program`; null is none.
     pub fn meta(mut self, meta: impl Into<Payload>) -> Self {
         self.meta = Some(meta.into());
         self
@@ -87,7 +87,7 @@ impl Lock {
     pub async fn acquire(&self) -> Result<Guard> {
         match self.grant(None)?.obtain(self.timeout).await {
             Ok((guard, _)) => Ok(guard),
-            Err(error) => Err(explain_timeout(error, self.obstacle()).await),
+            Err(error) => Err(explain_timeout(&self.instance.client, error, self.obstacle()).await),
         }
     }
 
@@ -113,11 +113,12 @@ impl Lock {
         let holder = self.instance.new_holder_id();
         let keys = self.args()?.with("holder", holder.as_str());
         let mode = self.shared.then_some("shared");
-        let acquire = keys
-            .clone()
-            .with("mode", mode)
-            .with("wait-ms", wait_ms)
-            .with_meta("meta", &self.meta.clone().or_else(|| Some(default_meta())))?;
+
+        // The recipe of 0.1.0 runs out of fuel when it serves 40 shared waiters with metadata.
+        let meta = self.meta.clone().or_else(|| (!self.shared).then(default_meta));
+        let acquire =
+            keys.clone().with("mode", mode).with("wait-ms", wait_ms).with_meta("meta", &meta)?;
+
         let instance = self.instance.clone();
         Ok(Grant {
             instance,

@@ -100,7 +100,7 @@ impl Semaphore {
             async { Ok(held_by(&self.instance.client, &self.key, &self.holders().await?)) };
         match self.grant(None, None)?.obtain(self.timeout).await {
             Ok((guard, _)) => Ok(guard),
-            Err(error) => Err(explain_timeout(error, obstacle).await),
+            Err(error) => Err(explain_timeout(&self.instance.client, error, obstacle).await),
         }
     }
 

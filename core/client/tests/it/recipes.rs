@@ -371,7 +371,11 @@ async fn a_wait_that_is_given_up_is_withdrawn() {
         }
     })
     .await;
-    assert_eq!(methods(&calls), ["acquire"; 3], "nothing was granted, so nothing is released");
+
+    // The timeout may have asked for the holders, to name them.
+    let mut writes = methods(&calls);
+    writes.retain(|method| method != "holders");
+    assert_eq!(writes, ["acquire"; 3], "nothing was granted, so nothing is released");
 }
 
 #[tokio::test]

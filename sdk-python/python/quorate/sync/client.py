@@ -278,18 +278,21 @@ class Client:
         name: str,
         *,
         cache: str | os.PathLike[str] | None = None,
+        cache_owner: str | None = None,
         context: Mapping[str, Any] | None = None,
         defaults: Mapping[str, Any] | bytes | None = None,
     ) -> Flags:
         """Opens the feature flags and settings in ``/flags/<name>``. Returns at once, also without a network.
 
         - ``cache``: the folder where the newest values are kept for the next start. It may begin with ``~``.
+        - ``cache_owner``: whose cache it is, such as the app or its user. Without it, a new token has a new cache.
         - ``context``: what targeting rules know about the user or device, such as ``{"targetingKey": "ann"}``.
         - ``defaults``: a flag document that the app brings along.
         """
         folder = None if cache is None else file_path(cache)
         document = defaults if defaults is None or isinstance(defaults, bytes) else to_json(defaults).encode()
-        return Flags(self._native.flags(name, folder, None if context is None else context_json(context), document))
+        attributes = None if context is None else context_json(context)
+        return Flags(self._native.flags(name, folder, cache_owner, attributes, document))
 
     def settings(
         self,
@@ -334,12 +337,13 @@ class Client:
         """A lock. With several keys all are acquired at once, without deadlocks.
 
         ``timeout``: how long to wait for it. ``meta``: any JSON that others see in ``holders`` and ``waiters``;
-        by default the host and the process id.
+        unless the lock is shared, the default has ``host``, ``pid`` and ``program``.
         """
         if not keys or not all(isinstance(key, str) for key in keys):
             raise TypeError("lock() needs one or more keys, each a str")
         key: dict[str, Any] = {"key": keys[0]} if len(keys) == 1 else {"keys": keys}
-        args = {"shared": shared, "meta": holder_meta(meta), "instance": instance}
+        # The recipe of 0.1.0 runs out of fuel when it serves 40 shared waiters with metadata.
+        args = {"shared": shared, "meta": meta if shared else holder_meta(meta), "instance": instance}
         return Lock(self._for_recipe(), {**key, **args, "timeout_ms": milliseconds("timeout", timeout)})
 
     def semaphore(

@@ -93,7 +93,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
         Commands::Run { key, also, shared, meta, session, command } => {
-            let meta = holder_meta(globals, &meta, &command)?;
+            // With a further field, the recipe of 0.1.0 could serve fewer shared waiters at once.
+            let meta = holder_meta(globals, &meta, if shared { &[] } else { &command })?;
             let request = async |client: &Client, time_left: Option<Duration>| {
                 let keys = std::iter::once(key.clone()).chain(also);
                 let mut lock = client.lock_all(keys).on(session.name("lock")).meta(meta);

@@ -89,11 +89,11 @@ pub(super) fn holder_meta(
         return meta(globals, argument);
     }
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    let program = command.first().and_then(|program| std::path::Path::new(program).file_name());
-    let program = program.map(|name| name.to_string_lossy());
-    Ok(Payload::from(
-        serde_json::json!({"host": host, "pid": std::process::id(), "program": program}),
-    ))
+    let mut description = serde_json::json!({"host": host, "pid": std::process::id()});
+    if let Some(name) = command.first().and_then(|path| std::path::Path::new(path).file_name()) {
+        description["program"] = name.to_string_lossy().into();
+    }
+    Ok(description.into())
 }
 
 /// How a value is printed.
