@@ -47,7 +47,13 @@ class FlagValues {
 
   #evaluate(name, kind, options) {
     const more = check.options(options, evaluating).context
-    return unwrap(this.#snapshot().evaluate(check.text('name', name), kind, more))
+    const snapshot = this.#snapshot()
+    const found = unwrap(snapshot.evaluate(check.text('name', name), kind, more))
+
+    // Without this, an app that lacks a grant would use its defaults in silence.
+    const refusal = found.source === 'live' ? null : snapshot.takeRefusal()
+    if (refusal) process.emitWarning(refusal, 'QuorateWarning')
+    return found
   }
 
   #value(name, kind, fallback, options) {

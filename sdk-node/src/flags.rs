@@ -174,6 +174,12 @@ impl FlagSnapshot {
         answer(self.0.evaluate(&name, &kind, context.as_deref()))
     }
 
+    /// Returns why the cluster refuses the flags, once for each refusal.
+    #[napi(catch_unwind)]
+    pub fn take_refusal(&self) -> Option<String> {
+        self.0.take_refusal()
+    }
+
     /// Returns the names of all flags.
     #[napi(catch_unwind)]
     pub fn names(&self) -> Either<Vec<String>, CallError> {

@@ -2,7 +2,7 @@
 const assert = require('node:assert/strict')
 const test = require('node:test')
 const quorate = require('quorate')
-const { useServer } = require('./helper')
+const { until, useServer } = require('./helper')
 
 const open = useServer({ own: true })
 
@@ -34,4 +34,19 @@ test('a token may end with a newline, as in a file', async (t) => {
 
   const client = await open(t, { token: `${secret}\n` })
   assert((await client.identities()).includes('token:file'))
+})
+
+test('flags without a grant have their defaults, and one warning', async (t) => {
+  const { admin } = await open(t)
+  const { secret } = await admin.createToken('stranger', ['read:/other'])
+  await admin.requireGrants(true)
+  t.after(() => admin.requireGrants(false))
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+
+  const flags = await (await open(t, { token: secret })).flags('app')
+  await until(() => flags.bool('on', true) && warn.mock.callCount() > 0)
+  assert.equal(flags.bool('on', false), false)
+  assert.equal(warn.mock.callCount(), 1)
+  assert.match(warn.mock.calls[0].arguments[0], /token:stranger has no permission read for \/flags\/app/)
+  await admin.requireGrants(false)
 })

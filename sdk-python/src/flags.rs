@@ -86,6 +86,10 @@ impl FlagSnapshot {
         Ok((value, variant, reason, error_code, error_message, source, age_ms, metadata))
     }
 
+    fn take_refusal(&self) -> Option<String> {
+        self.0.take_refusal()
+    }
+
     fn names(&self, py: Python<'_>) -> PyResult<Vec<String>> {
         self.0.names().map_err(|failure| exception(py, failure))
     }

@@ -223,3 +223,12 @@ def test_a_cache_with_an_owner_outlives_the_token(endpoints, flag_set, tmp_path)
         for owner, title in [("ann", "hello"), ("bob", "default"), (None, "default")]:
             flags = client.flags(flag_set, cache=tmp_path, cache_owner=owner)
             assert flags.string("title", "default") == title
+
+
+def test_a_refusal_is_logged_once_when_a_default_counts(endpoints, flag_set, caplog):
+    with sync.connect(endpoints, token="qt_unknown", sessionless=True, wait=False) as client:
+        flags = client.flags(flag_set)
+        wait_until(lambda: flags.string("title", "default") and caplog.records)
+        assert flags.string("title", "default") == "default"
+        assert caplog.messages == [flags.status.problem]
+        assert "the flags are not updated" in caplog.text

@@ -343,15 +343,41 @@ import os, sys, time
 import quorate
 from quorate import sync
 folder = sys.argv[1]
-client = sync.connect(f"unix:{folder}/none", wait=False, tls=quorate.Tls(ca=f"{folder}/ca.crt"))
+client = sync.connect(f"unix:{folder}/none", wait=False, tls=quorate.Tls(ca=f"{folder}/client-ca.crt"))
 flag = {"state": "ENABLED", "variants": {"a": 7}, "defaultVariant": "a"}
 flags = client.flags("app", defaults={"flags": {"size": flag}})
-os.remove(f"{folder}/ca.crt")
+os.remove(f"{folder}/client-ca.crt")
 pid = os.fork()
 if pid == 0:
     while "ca.crt" not in flags.status.problem:
         time.sleep(0.01)
     os._exit(flags.integer("size", 0))
+sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"""
+    assert run(code, str(tmp_path)) == (7, "")
+
+
+@pytest.mark.parametrize(
+    ("first", "threads"), [("pass", ["main", "quorate"]), ("os.closerange(3, 1024)", ["main"])], ids=["idle", "daemon"]
+)
+def test_a_child_connects_its_flags_by_itself_unless_it_closes_its_descriptors(tmp_path, first, threads):
+    code = f"""
+import os, pathlib, signal, sys, time
+from quorate import sync
+def threads():
+    try:
+        return sorted(path.read_text().strip() for path in pathlib.Path("/proc/self/task").glob("*/comm"))
+    except OSError:
+        return None
+flags = sync.connect(f"unix:{{sys.argv[1]}}/none", wait=False).flags("app")
+pathlib.Path("/proc/self/comm").write_text("main")
+pid = os.fork()
+if pid == 0:
+    {first}
+    signal.alarm({LIMIT:.0f})
+    while threads() != {threads}:
+        time.sleep(0.01)
+    os._exit(7)
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 """
     assert run(code, str(tmp_path)) == (7, "")

@@ -140,7 +140,7 @@ impl Flags {
         let client =
             builder.and_then(|builder| Ok(builder.sessionless().connect_lazy(&self.target)?));
 
-        // The child may be unable to read a certificate. It keeps its values, and the status says why.
+        // A child that can't read a certificate keeps its values, and the status says why.
         client.unwrap_or_else(|failure| {
             let builder = CoreClient::builder().connector(Arc::new(Unusable(failure.message)));
             builder.sessionless().connect_lazy("unusable").expect("it is a host name")
@@ -215,6 +215,11 @@ impl FlagSnapshot {
             kind.parse().map_err(|message: String| Failure::argument("kind", &message))?;
         let more = more.map(context).transpose()?;
         Ok(self.core().resolve(name, kind, more.as_ref()).into())
+    }
+
+    /// Returns why the cluster refuses the flags, once for each refusal, for the program's log.
+    pub fn take_refusal(&self) -> Option<String> {
+        self.core().take_refusal()
     }
 
     /// The names of all flags, in order.

@@ -214,6 +214,7 @@ impl Opening {
             latest: ArcSwap::new(values.clone()),
             values: watch::Sender::new(values),
             problem: Mutex::new(problem.clone()),
+            refusal: Mutex::default(),
             reported: Mutex::default(),
             changes: broadcast::Sender::new(EVENTS_MAX),
             problems: broadcast::Sender::new(EVENTS_MAX),
@@ -279,6 +280,8 @@ pub(crate) struct Shared {
     latest: ArcSwap<Values>,
     /// What is wrong now.
     pub(crate) problem: Mutex<String>,
+    /// The same, if it is a refusal by the cluster that no SDK has logged yet.
+    pub(crate) refusal: Mutex<Option<String>>,
     /// Problems of flags in the current version that were reported already.
     pub(crate) reported: Mutex<std::collections::HashSet<String>>,
     /// Names of flags.
@@ -305,10 +308,20 @@ impl Shared {
         if *current != problem {
             current.clone_from(&problem);
             drop(current);
+            *lock(&self.refusal) = None;
             if !problem.is_empty() {
                 tracing::warn!(flags = self.path, problem, "feature flags");
                 self.send_problem(problem);
             }
+        }
+    }
+
+    /// As [`Shared::set_problem`], for an error of the cluster that waiting doesn't help with.
+    pub(crate) fn set_refusal(&self, why: &Error) {
+        let problem = format!("the flags are not updated: {why}");
+        if *lock(&self.problem) != problem {
+            self.set_problem(problem.clone());
+            *lock(&self.refusal) = Some(problem);
         }
     }
 

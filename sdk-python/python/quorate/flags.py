@@ -6,8 +6,7 @@ type, the default in the call counts.
 
 from __future__ import annotations
 
-import os
-import weakref
+import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, cast
 
 from ._convert import Seconds, from_json, milliseconds, optional_int
 from ._flag_context import context_json
+from ._fork import follow_in_children
 from ._run import result
 from .streams import Observation
 
@@ -92,9 +92,18 @@ class FlagValues:
     def _snapshot(self) -> _native.FlagSnapshot:
         raise NotImplementedError
 
+    def _evaluate(self, name: str, kind: str, context: Context | None) -> _native.EvaluationRecord:
+        snapshot = self._snapshot()
+        found = snapshot.evaluate(name, kind, None if context is None else context_json(context))
+
+        # Without this, an app that lacks a grant would use its defaults in silence.
+        source = found[5]
+        if source != "live" and (refusal := snapshot.take_refusal()):
+            logging.getLogger("quorate").warning("%s", refusal)
+        return found
+
     def _value(self, name: str, kind: str, default: Any, context: Context | None) -> Any:
-        more = None if context is None else context_json(context)
-        return _read(kind, self._snapshot().evaluate(name, kind, more)[0], default)
+        return _read(kind, self._evaluate(name, kind, context)[0], default)
 
     def bool(self, name: str, default: Bool, *, context: Context | None = None) -> Bool:
         """A switch. ``context`` adds to that of the flags, for this call."""
@@ -123,9 +132,7 @@ class FlagValues:
         return self._details(name, _kind(default), default, context)
 
     def _details(self, name: str, kind: str, default: Any, context: Context | None) -> Evaluation:
-        more = None if context is None else context_json(context)
-        found = self._snapshot().evaluate(name, kind, more)
-        value, variant, reason, code, message, source, age, metadata = found
+        value, variant, reason, code, message, source, age, metadata = self._evaluate(name, kind, context)
         value = _read(kind, value, default)
         return Evaluation(value, variant, reason, cast(Source, source), _age(age), code, message, from_json(metadata))
 
@@ -149,7 +156,7 @@ class Flags(FlagValues):
 
     def __init__(self, native: _native.Flags) -> None:
         self._native = native
-        _open.add(self)
+        follow_in_children(self, native)
 
     def __repr__(self) -> str:
         status = self.status
@@ -191,16 +198,3 @@ class Flags(FlagValues):
     async def wait_until_live(self, timeout: Seconds) -> Bool:
         """Waits until the values come from the cluster. Returns False if the time is over before."""
         return await result(self._native.wait_until_live(milliseconds("timeout", timeout) or 0))
-
-
-_open: weakref.WeakSet[Flags] = weakref.WeakSet()
-
-
-def _follow_in_child() -> None:
-    """The first use in a child connects. A worker that is idle at first must not begin with old values."""
-    for flags in list(_open):
-        flags._native.snapshot()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_follow_in_child)

@@ -49,7 +49,7 @@ pub(super) async fn follow(
             Ok(()) => {}
             Err(error) if error.retry() == Retry::Safe => {}
             Err(error) => {
-                follower.shared.set_problem(format!("the flags are not updated: {error}"));
+                follower.shared.set_refusal(&error);
                 follower.back_off().await;
             }
         }
@@ -87,7 +87,7 @@ impl Follower {
     /// result.
     async fn connect_again(&mut self, why: &Error) {
         if why.code() == Code::AuthFailed {
-            self.shared.set_problem(format!("the flags are not updated: {why}"));
+            self.shared.set_refusal(why);
             // The credentials may be valid again later.
             self.back_off().await;
         }

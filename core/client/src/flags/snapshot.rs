@@ -9,6 +9,7 @@ use quorate_flags::{Context, EvaluationError, Kind};
 use serde_json::{Map, Value};
 
 use super::{Confirmed, Shared, Values, fork};
+use crate::types::sync::lock;
 
 /// Where values come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -173,6 +174,12 @@ impl Snapshot {
             Err(error) => self.report(error.to_string()),
         }
         convert(result.0, result.1)
+    }
+
+    /// Returns why the cluster refuses the flags, once for each refusal. It is for programs that
+    /// don't collect the logs of `tracing`, which has the same text.
+    pub fn take_refusal(&self) -> Option<String> {
+        self.reports.then(|| lock(&self.shared.refusal).take())?
     }
 
     fn report(&self, problem: String) {

@@ -7,6 +7,7 @@ type, the default in the call counts.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, cast
 
 from .._convert import Seconds, from_json, milliseconds, optional_int
 from .._flag_context import context_json
+from .._fork import follow_in_children
 from ._run import result
 from .streams import Observation
 
@@ -91,9 +93,18 @@ class FlagValues:
     def _snapshot(self) -> _native.FlagSnapshot:
         raise NotImplementedError
 
+    def _evaluate(self, name: str, kind: str, context: Context | None) -> _native.EvaluationRecord:
+        snapshot = self._snapshot()
+        found = snapshot.evaluate(name, kind, None if context is None else context_json(context))
+
+        # Without this, an app that lacks a grant would use its defaults in silence.
+        source = found[5]
+        if source != "live" and (refusal := snapshot.take_refusal()):
+            logging.getLogger("quorate").warning("%s", refusal)
+        return found
+
     def _value(self, name: str, kind: str, default: Any, context: Context | None) -> Any:
-        more = None if context is None else context_json(context)
-        return _read(kind, self._snapshot().evaluate(name, kind, more)[0], default)
+        return _read(kind, self._evaluate(name, kind, context)[0], default)
 
     def bool(self, name: str, default: Bool, *, context: Context | None = None) -> Bool:
         """A switch. ``context`` adds to that of the flags, for this call."""
@@ -122,9 +133,7 @@ class FlagValues:
         return self._details(name, _kind(default), default, context)
 
     def _details(self, name: str, kind: str, default: Any, context: Context | None) -> Evaluation:
-        more = None if context is None else context_json(context)
-        found = self._snapshot().evaluate(name, kind, more)
-        value, variant, reason, code, message, source, age, metadata = found
+        value, variant, reason, code, message, source, age, metadata = self._evaluate(name, kind, context)
         value = _read(kind, value, default)
         return Evaluation(value, variant, reason, cast(Source, source), _age(age), code, message, from_json(metadata))
 
@@ -144,10 +153,11 @@ class FlagSnapshot(FlagValues):
 
 
 class Flags(FlagValues):
-    """The flags of an app, which follow the cluster. ``Client.flags`` opens them."""
+    """The flags of an app, which follow the cluster, also in a forked child. ``Client.flags`` opens them."""
 
     def __init__(self, native: _native.Flags) -> None:
         self._native = native
+        follow_in_children(self, native)
 
     def __repr__(self) -> str:
         status = self.status
