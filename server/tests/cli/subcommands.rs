@@ -194,6 +194,26 @@ fn empty(data: &Path) -> (KilledOnDrop, String) {
 }
 
 #[test]
+fn the_first_resource_of_a_new_cluster_waits_for_its_recipe() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let ports = quorate_seam::free_ports(3).expect("free ports");
+    let [client, peer, http] = [0, 1, 2].map(|at| format!("127.0.0.1:{}", ports[at]));
+    let mut serve = Command::new(BINARY);
+    serve.args(["serve", "--listen", &client, "--peer-listen", &peer, "--http-listen", &http]);
+    serve.args(["--zookeeper-listen", "", "--set", "cluster.single=true", "--data"]);
+    let _node = KilledOnDrop(serve.arg(dir.path()).stderr(Stdio::null()).spawn().expect("starts"));
+
+    let run = |words: &[&str]| {
+        let mut command = Command::new(BINARY);
+        command.args(words).args(["--endpoints", &client, "--timeout", "5m"]);
+        command.output().expect("it runs")
+    };
+    wait("the cluster to answer", || run(&["ls", "/"]).status.success());
+    let created = run(&["part", "create", "orders", "--partitions", "2"]);
+    assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+}
+
+#[test]
 fn a_benchmark_leaves_out_a_first_host_that_has_failed() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], true);

@@ -152,3 +152,25 @@ async fn a_starting_node_is_alive_but_not_ready() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn a_new_cluster_is_ready_only_with_its_standard_recipes() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let options = NodeOptions {
+        log_segment_bytes: 8 << 20,
+        standard_recipes: true,
+        ..NodeOptions::new(dir.path())
+    };
+    let node = Node::start(options, system()).await.expect("starts");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("bound").to_string();
+    tokio::spawn(http::serve(listener, node.context().clone(), Vec::new()));
+    let admin =
+        Admin::new(&format!("quorate://{}", node.context().address().client)).expect("well-formed");
+
+    init::init(node.context(), true).await.expect("a cluster of one");
+    let request = "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    ask_until(&address, request, |answer| answer.starts_with("HTTP/1.1 200 ")).await;
+    assert!(!admin.list_recipes(None).await.expect("listed").standard_pending);
+    node.stop().await;
+}

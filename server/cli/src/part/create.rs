@@ -9,10 +9,13 @@ use quorate_client::recipes::{
     Payload,
     assignment::{GroupSettings, ResourceSettings},
 };
+use quorate_model::Code;
 
 use super::{Target, write};
 use crate::{
-    Globals, duration,
+    Globals,
+    access::admin,
+    duration,
     exit::{Exit, Failure, Outcome},
 };
 
@@ -204,11 +207,22 @@ pub(super) async fn create(globals: &Globals, args: Create) -> Outcome {
     let resource = name.resource.as_deref().unwrap_or(&name.group);
 
     let is_created = write(globals, &target.instance, &name.group, async |assignment| {
-        if !if_absent {
-            assignment.create(resource, &settings).await?;
-        } else if !assignment.create_if_absent(resource, &settings).await? {
+        let create = async || match if_absent {
+            true => assignment.create_if_absent(resource, &settings).await,
+            false => assignment.create(resource, &settings).await.map(|()| true),
+        };
+        let is_created = match create().await {
+            // A new cluster may still be installing the recipe.
+            Err(error) if error.code() == Code::UnknownInstance => {
+                admin(globals)?.standard_recipes().await.map_err(|_| error)?;
+                create().await?
+            }
+            created => created?,
+        };
+        if !is_created {
             return Ok(false);
         }
+
         if let Some(settings) = group.read() {
             assignment.configure_group(&settings).await?;
         }

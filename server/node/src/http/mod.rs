@@ -194,8 +194,13 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
     let known = active.as_ref().is_some_and(|active| {
         active.handle.leadership().borrow().leader.is_some() && active.reader.in_service()
     });
+    let deadline = Instant::now() + READY_DEADLINE;
     let answers = match &active {
-        Some(active) => active.reader.would_answer(Instant::now() + READY_DEADLINE).await,
+        Some(active) => active.reader.would_answer(deadline).await,
+        None => false,
+    };
+    let has_recipes = match &active {
+        Some(active) => !admin::recipes::awaits_standard(&service.context, active, deadline).await,
         None => false,
     };
 
@@ -211,6 +216,7 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
         ("leader", known),
         ("caught_up", caught_up),
         ("answers_reads", answers),
+        ("standard_recipes", has_recipes),
         ("not_draining", !service.context.closing().is_cancelled()),
     ];
     let ready = checks.iter().all(|(_, good)| *good);

@@ -15,6 +15,7 @@ use quorate_raft::{self as raft, Peers};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
+    time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -102,6 +103,8 @@ pub struct Active {
     pub neighbours: Mutex<Neighbours>,
     /// Locks for changes of membership, and join tokens; used while this node leads.
     pub admission: Admission,
+    /// When these subsystems were started.
+    pub started: Instant,
     /// Fires when these subsystems stop, which may be before the node does.
     pub(super) closing: CancellationToken,
     pub(super) tasks: Mutex<JoinSet<()>>,
@@ -241,6 +244,7 @@ impl NodeContext {
             disk_low: AtomicBool::new(false),
             neighbours: Mutex::default(),
             admission: Admission::default(),
+            started: Instant::now(),
             closing,
             tasks: Mutex::default(),
         };

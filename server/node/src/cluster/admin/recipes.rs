@@ -69,6 +69,10 @@ const STANDARD_EVERY: Duration = Duration::from_millis(25);
 /// Time after which the leader tries again to install them.
 const STANDARD_RETRY: Duration = Duration::from_millis(500);
 
+/// How long a node isn't ready because the standard recipes are missing. A cluster that can't
+/// install them still serves znodes.
+const STANDARD_AWAITED_MAX: Duration = Duration::from_secs(120);
+
 type Answer<T> = Result<Response<T>, Status>;
 
 #[derive(Clone, Debug)]
@@ -481,6 +485,18 @@ impl v1::recipes_server::Recipes for RecipeService {
         let instances = namespaces::remove(&*self.active()?, &name).await.map_err(status)?;
         Ok(about(v1::NamespaceReply { instances }, format!("namespace {name}")))
     }
+}
+
+/// Returns whether a new cluster is still installing the standard recipes, as far as this node can
+/// see until the deadline.
+pub(crate) async fn awaits_standard(
+    context: &NodeContext,
+    active: &Active,
+    deadline: Instant,
+) -> bool {
+    context.options().standard_recipes
+        && active.started.elapsed() < STANDARD_AWAITED_MAX
+        && active.reader.view(deadline).await.is_ok_and(|view| view.engine_epoch() < EPOCH_FIRST)
 }
 
 /// Installs and activates the standard recipes, once per cluster; runs until that is done.
