@@ -57,6 +57,8 @@ def port(server: Server) -> str:
 def values(program: Process, title: str) -> Any:
     """Waits until a program has printed this title, and returns that line."""
     line = json.loads(program.wait_for(rf'(?m)^{{"title": ?"{title}".*}}$'))
+    # The provider for Node adds its selector.
+    line["metadata"].pop("scope", None)
     assert line["metadata"] == {"version": "7", "team": "shop"}
     return line
 
@@ -123,3 +125,15 @@ def test_flags_that_gunicorn_has_preloaded_follow_in_its_workers(
     wait_until(lambda: request("GET", url) == (200, "far-two far-two"))
     assert gunicorn.terminate() == 0
     assert "Traceback" not in gunicorn.output()
+
+
+def test_the_provider_starts_and_reports_changes_under_gevent(
+    quorate_server: Server, publisher: sync.Client, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("QUORATE_ENDPOINTS", quorate_server.endpoints)
+    program = start(sys.executable, PROGRAMS / "greenlet_flags.py")
+    program.wait_for("far-one")
+
+    publisher.set("/flags/app", document("two"))
+    assert program.wait() == 0
+    assert program.output().split()[-1] == "far-two"

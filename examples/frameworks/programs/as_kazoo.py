@@ -80,6 +80,9 @@ def replace_kazoo() -> None:
         if "." not in name:
             setattr(kazoo, name, sys.modules[found.name])
 
+    # The tests of the cache import this private class.
+    vars(sys.modules["kazoo.recipe.cache"]).setdefault("TreeNode", None)
+
     testing = ModuleType("kazoo.testing")
     vars(testing).update(KazooTestHarness=Harness, KazooTestCase=Case)
     sys.modules["kazoo.testing"] = testing

@@ -15,7 +15,11 @@ from openfeature.evaluation_context import EvaluationContext
 port = int(sys.argv[1])
 api.set_provider_and_wait(
     FlagdProvider(
-        resolver_type=ResolverType.IN_PROCESS, host="127.0.0.1", port=port, selector="app", deadline_ms=120_000
+        resolver_type=ResolverType.IN_PROCESS,
+        host="127.0.0.1",
+        port=port,
+        selector="app",
+        deadline_ms=120_000,
     )
 )
 client = api.get_client()
