@@ -116,6 +116,25 @@ fn members_and_what_they_name_are_limited() {
 }
 
 #[test]
+fn only_tags_that_are_in_use_count() {
+    let mut stage = Stage::new();
+    stage.create("g", "r", json!({"partitions": 1, "tags": ["ssd"]}));
+    stage.join("g", "stays", json!({"tags": ["ssd", "old"]}));
+
+    for build in 0..70 {
+        let session = stage.join("g", "w", json!({"tags": [format!("build-{build}")]}));
+        stage.expire(&[session]);
+        stage.run_timers();
+        stage.plan("g");
+    }
+
+    assert_eq!(stage.unowned("g"), 0);
+    assert_eq!(stage.query("resource", &json!({"group": "g", "resource": "r"}))["tags"][0], "ssd");
+    assert_eq!(stage.list("members", json!({"group": "g"}))[0]["tags"], json!(["ssd", "old"]));
+    stage.check_invariant();
+}
+
+#[test]
 fn pins_are_limited_and_can_be_moved_at_the_limit() {
     let mut stage = Stage::new();
     let quotes = "\"".repeat(192);
