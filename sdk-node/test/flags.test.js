@@ -218,7 +218,7 @@ test('a cache with an owner outlives the token', async (t) => {
   const cache = temporaryFolder(t)
   const server = await startServer()
   t.after(() => server.stop())
-  const client = await quorate.connect(server.endpoints)
+  const client = await quorate.connect(server.target)
   t.after(() => client.close())
   await client.ensurePath('/flags')
   await client.create('/flags/app', document(false))
@@ -226,7 +226,7 @@ test('a cache with an owner outlives the token', async (t) => {
   await until(() => fs.readdirSync(cache).some((file) => file.endsWith('.flags')))
   assert.equal(first.string('title', 'default'), 'hello')
 
-  const updated = quorate.connectLazy(server.endpoints, { sessionless: true, token: 'qt_unknown' })
+  const updated = quorate.connectLazy(server.target, { sessionless: true, token: 'qt_unknown' })
   t.after(() => updated.close())
   const title = async (cacheOwner) => (await updated.flags('app', { cache, cacheOwner })).string('title', 'default')
   assert.deepEqual([await title('ann'), await title('bob'), await title()], ['hello', 'default', 'default'])
