@@ -490,7 +490,8 @@ def test_add_auth_keeps_the_session_and_its_locks(library):
     client = library.client()
     client.create("/secret", b"x", acl=[make_digest_acl("ann", "p:w", all=True)])
     session = client.client_id[0]
-    with client.Lock("/lock", "one") as lock:
+    lock = client.Lock("/lock", "one")
+    with lock:
         assert client.add_auth("digest", "ann:p:w")
         assert client.get("/secret")[0] == b"x"
         assert (lock.contenders(), client.client_id[0]) == (["one"], session)

@@ -9,6 +9,7 @@ import pytest
 
 import quorate
 from quorate import _native, assignment, client, errors, leases, recipes, sync
+from quorate.kazoo_compat import client as kazoo_client
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 import generate
@@ -87,7 +88,8 @@ def test_every_request_is_reachable():
 
 
 def test_every_native_method_is_used():
-    source = "".join(inspect.getsource(module) for module in (assignment, client, leases, recipes))
+    modules = (assignment, client, kazoo_client, leases, recipes)
+    source = "".join(inspect.getsource(module) for module in modules)
     for name in vars(_native.Client):
         assert name.startswith("_") or f".{name}" in source, name
 
