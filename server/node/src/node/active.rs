@@ -211,15 +211,7 @@ impl NodeContext {
         };
 
         let native = Native::new(services.clone());
-        let zookeeper = Arc::new(ZooKeeperService::new(
-            services.clone(),
-            self.options.zookeeper.clone(),
-            zookeeper::About {
-                address: self.zookeeper.clone().unwrap_or_default(),
-                data: self.options.data.display().to_string(),
-            },
-            Box::new(membership::reconfig::ReconfigForwarder::new(Arc::downgrade(&self))),
-        ));
+        let zookeeper = self.create_zookeeper_adapter(services.clone());
 
         let flags = Arc::new(Sets::new(&self, reader.clone(), flag_changes, closing.clone()));
 
@@ -256,6 +248,21 @@ impl NodeContext {
         self.set_notice(None);
         self.active.store(Some(Arc::new(active)));
         Ok(())
+    }
+
+    fn create_zookeeper_adapter(
+        self: &Arc<Self>,
+        services: AdapterServices,
+    ) -> Arc<ZooKeeperService> {
+        Arc::new(ZooKeeperService::new(
+            services,
+            self.options.zookeeper.clone(),
+            zookeeper::About {
+                address: self.zookeeper.clone().unwrap_or_default(),
+                data: self.options.data.display().to_string(),
+            },
+            Box::new(membership::reconfig::ReconfigForwarder::new(Arc::downgrade(self))),
+        ))
     }
 
     /// Starts the engine that runs recipes.
