@@ -229,7 +229,7 @@ export interface Reply {
 export interface LockOptions extends Waiting {
   /** Other shared holders may hold it at the same time. */
   shared?: boolean
-  /** Shown to others who look at the holders; by default `host`, `pid` and `program`. */
+  /** Shown to others who look at the holders. Unless it is shared, the default has `host`, `pid` and `program`. */
   meta?: Json
   /** Another instance of the recipe `lock`. */
   instance?: string

@@ -78,7 +78,15 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "quorate-flags",
         internal: &[],
-        external: Some(&["datalogic-rs", "murmur3", "semver", "serde", "serde_json", "strsim"]),
+        external: Some(&[
+            "ciborium",
+            "datalogic-rs",
+            "murmur3",
+            "semver",
+            "serde",
+            "serde_json",
+            "strsim",
+        ]),
         never: &["tokio", "futures", "openraft", "wasmtime", "tracing", "log"],
     },
     Crate {
