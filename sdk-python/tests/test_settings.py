@@ -50,3 +50,27 @@ def test_threads_have_settings_too(endpoints, key):
         settings["theme"] = None
         settings.flush()
         assert (settings["theme"], settings.status.online) == (None, True)
+
+
+def test_conflicts_that_were_not_read_stay_in_the_store(endpoints, key, tmp_path):
+    with sync.connect(endpoints) as one, sync.connect(endpoints) as other:
+        other.pause()
+        laptop = other.settings("notes", user=key)
+        phone = one.settings("notes", user=key, store=tmp_path)
+        phone.update({"font": "serif", "theme": "dark"})
+        phone.flush()
+        laptop.update({"font": "sans", "theme": "blue"})
+        other.resume()
+        laptop.flush()
+        phone.flush()
+
+        assert [next(phone.conflicts).key, next(phone.conflicts).key] == ["font", "theme"]
+
+
+def test_numbers_keep_their_last_digit(endpoints, key):
+    numbers = [count / 997 for count in range(1, 200)] + [2**63 - 1, 5e-324]
+    with sync.connect(endpoints) as client:
+        settings = client.settings("notes", user=key)
+        settings["numbers"] = numbers
+        settings.flush()
+        assert settings["numbers"] == numbers

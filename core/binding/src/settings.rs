@@ -57,6 +57,11 @@ fn batches(items: impl Stream<Item = Value> + Send + 'static) -> Batches<String>
     Batches::new(items.map(|item| Ok(item.to_string())))
 }
 
+/// Reading a conflict or a problem removes it from the store.
+fn reports(items: impl Stream<Item = Value> + Send + 'static) -> Batches<String> {
+    Batches::one_by_one(items.map(|item| Ok(item.to_string())))
+}
+
 fn status_json(status: SettingsStatus) -> Value {
     let since_1970 = status.last_sync.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let problem = |error: quorate_client::Error| {
@@ -164,8 +169,8 @@ impl Settings {
     pub fn stream(&self, name: &str) -> Result<Batches<String>> {
         Ok(match name {
             "changes" => batches(self.opened()?.changes().map(|keys| json!(keys))),
-            "conflicts" => batches(self.opened()?.conflicts().map(|conflict| json!(conflict))),
-            "problems" => batches(self.opened()?.problems().map(|problem| json!(problem))),
+            "conflicts" => reports(self.opened()?.conflicts().map(|conflict| json!(conflict))),
+            "problems" => reports(self.opened()?.problems().map(|problem| json!(problem))),
             "statuses" => batches(self.opened()?.statuses().map(status_json)),
             "token_requests" => {
                 let requests = take(&self.0.get()?.token_requests);

@@ -19,6 +19,8 @@ struct Source<T> {
     stream: Pin<Box<dyn Stream<Item = Result<T>> + Send>>,
     /// An error that followed items which were returned first.
     failure: Option<Failure>,
+    /// Greatest number of items in a batch, whatever the reader asks for.
+    batch_max: usize,
 }
 
 struct Inner<T> {
@@ -31,7 +33,20 @@ pub struct Batches<T>(ProcessBound<Arc<Inner<T>>>);
 
 impl<T: Send + 'static> Batches<T> {
     pub(crate) fn new(stream: impl Stream<Item = Result<T>> + Send + 'static) -> Self {
-        let source = Mutex::new(Source { stream: Box::pin(stream.fuse()), failure: None });
+        Self::with_batch_max(stream, usize::MAX)
+    }
+
+    /// Doesn't read ahead, for items that would be lost if the reader stopped within a batch.
+    pub(crate) fn one_by_one(stream: impl Stream<Item = Result<T>> + Send + 'static) -> Self {
+        Self::with_batch_max(stream, 1)
+    }
+
+    fn with_batch_max(
+        stream: impl Stream<Item = Result<T>> + Send + 'static,
+        batch_max: usize,
+    ) -> Self {
+        let stream = Box::pin(stream.fuse());
+        let source = Mutex::new(Source { stream, failure: None, batch_max });
         Self(ProcessBound::new(Arc::new(Inner { source, stopped: watch::Sender::new(false) })))
     }
 
@@ -72,7 +87,7 @@ impl<T> Source<T> {
         };
 
         // Adds the items that are ready now, without waiting for more.
-        while items.len() < max {
+        while items.len() < max.min(self.batch_max) {
             match self.stream.as_mut().poll_next(&mut Context::from_waker(Waker::noop())) {
                 Poll::Ready(Some(Ok(item))) => items.push(item),
                 Poll::Ready(Some(Err(failure))) => {
