@@ -80,6 +80,7 @@ test('the device and the cluster agree on the limits', async (t) => {
   assert.throws(() => settings.set(`${'ä'.repeat(64)}a`, 1), { code: 'BadArguments' })
   assert.throws(() => settings.set('long', `${'ä'.repeat(4095)}a`), { code: 'TooLarge' })
   assert.throws(() => settings.set('deep', nested(33)), { code: 'TooLarge' })
+  assert.throws(() => settings.set('ratio', [Number.NaN]), { code: 'BadArguments' })
   assert.throws(() => settings.update(keys(0, 65)), { code: 'TooLarge' })
 
   for (let from = 2; from < 512; from += 64) await settings.update(keys(from, Math.min(64, 512 - from)))

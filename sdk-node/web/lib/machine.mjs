@@ -167,6 +167,9 @@ export class Run {
         const isSameCluster = cluster === state.cluster;
         if (isSameCluster && (isAfter(state.version, zxid) || isAfter(state.erasedAt, zxid)))
             return;
+        // The values may contain changes of the outbox, and this response wouldn't confirm them.
+        if (state.outbox.length > 0 && state.outbox[0].device !== response.device)
+            return;
         if (!response.values && !(isSameCluster && version === state.version))
             return;
         const values = copy(response.values ?? state.values);

@@ -9,6 +9,12 @@ const RETRY_MAX_MS = 30_000;
 const LASTING = ['AuthFailed', 'NoAuth', 'BadArguments', 'TooLarge', 'UnknownInstance'];
 const now = () => ({ wall: Date.now(), steady: Math.round(performance.now()) });
 const clone = (value) => JSON.parse(JSON.stringify(value));
+/** JSON would turn these numbers into `null`. */
+function refuseNonFinite(_, value) {
+    if (typeof value !== 'number' || Number.isFinite(value))
+        return value;
+    throw new QuorateError('BadArguments', `${value} is no JSON value`);
+}
 /** Reads use no I/O. A write is visible at once, and is in the store when its promise resolves. */
 export class Settings {
     user;
@@ -218,7 +224,8 @@ export class Settings {
     update(given) {
         if (this.#isClosed)
             throw new QuorateError('ClientClosed', 'the settings are closed');
-        const edits = clone(given).map(({ op, key, value }) => {
+        const plain = JSON.parse(JSON.stringify(given, refuseNonFinite));
+        const edits = plain.map(({ op, key, value }) => {
             const initial = op === 'set' || op === 'remove' ? undefined : this.#run.defaults[key];
             return { op, key, value, initial };
         });

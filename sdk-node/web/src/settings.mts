@@ -23,6 +23,12 @@ export interface SettingsStatus {
 const now = () => ({ wall: Date.now(), steady: Math.round(performance.now()) })
 const clone = <T,>(value: T): T => JSON.parse(JSON.stringify(value))
 
+/** JSON would turn these numbers into `null`. */
+function refuseNonFinite(_: string, value: unknown) {
+  if (typeof value !== 'number' || Number.isFinite(value)) return value
+  throw new QuorateError('BadArguments', `${value} is no JSON value`)
+}
+
 /** Reads use no I/O. A write is visible at once, and is in the store when its promise resolves. */
 export class Settings {
   readonly user: string
@@ -242,7 +248,8 @@ export class Settings {
   /** Makes edits that are applied together or not at all. Throws at once if they are invalid. */
   update(given: Edit[]): Promise<void> {
     if (this.#isClosed) throw new QuorateError('ClientClosed', 'the settings are closed')
-    const edits = clone(given).map(({ op, key, value }) => {
+    const plain: Edit[] = JSON.parse(JSON.stringify(given, refuseNonFinite))
+    const edits = plain.map(({ op, key, value }) => {
       const initial = op === 'set' || op === 'remove' ? undefined : this.#run.defaults[key]
       return { op, key, value, initial }
     })
