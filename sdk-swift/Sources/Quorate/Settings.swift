@@ -71,8 +71,9 @@ public struct SettingsStatus: Decodable, Hashable, Sendable {
 
 /// The settings of one user, which follow the user across devices and work offline.
 ///
-/// Reads use no I/O. A write is in the store when it returns, and is sent in the background.
-public final class Settings: Sendable {
+/// Reads use no I/O. A write is in the store when it returns, and is sent in the background. The name has a prefix
+/// because SwiftUI has a type `Settings`.
+public final class QuorateSettings: Sendable {
     /// Whose settings these are.
     public let user: String
     let native: NativeSettings
@@ -197,7 +198,7 @@ extension QuorateClient {
     public func settings(
         _ app: String, store: URL? = nil, defaults: [String: JSONValue] = [:], local: [String] = [],
         user: String? = nil, token: TokenSource? = nil
-    ) async throws -> Settings {
+    ) async throws -> QuorateSettings {
         var options: [String: JSONValue] = [:]
         options["store"] = store.map { JSONValue.string($0.path) }
         options["user"] = user.map { JSONValue.string($0) }
@@ -210,7 +211,7 @@ extension QuorateClient {
         let tokens = token.map { fresh in Task { await serveTokens(opening, fresh) } }
         do {
             let name = try await cancellable { try await opening.start(cancellation: $0) }
-            return Settings(native: opening, user: name, tokens: tokens)
+            return QuorateSettings(native: opening, user: name, tokens: tokens)
         } catch {
             tokens?.cancel()
             throw error

@@ -52,7 +52,7 @@ actor ScenarioRun {
     var watches: [String: Changes.Iterator] = [:]
     var tasks: [String: Task<JSONValue, any Error>] = [:]
     var loops: [String: ScenarioLoop] = [:]
-    var settings: [String: Settings] = [:]
+    var settings: [String: QuorateSettings] = [:]
     var saved: [String: JSONValue] = [:]
 
     init(cluster: Cluster) { self.cluster = cluster }

@@ -96,7 +96,7 @@ struct ScenarioStep {
         return ["state": .string(client.state.rawValue)]
     }
 
-    private func result(_ operation: String, _ settings: Settings) async throws -> JSONValue {
+    private func result(_ operation: String, _ settings: QuorateSettings) async throws -> JSONValue {
         switch operation {
         case "edit": try settings.update(try decoded(try encoded("edits", fields["edits"])))
         case "values": return .object(settings.values)
@@ -192,7 +192,7 @@ struct ScenarioStep {
 
 extension ScenarioRun {
     func keep(client name: String, _ client: QuorateClient) { clients[name] = client }
-    func keep(settings name: String, _ opened: Settings) { settings[name] = opened }
+    func keep(settings name: String, _ opened: QuorateSettings) { settings[name] = opened }
     func keep(lease name: String, _ lease: Lease) { leases[name] = lease }
     func keep(job name: String, _ job: Job<JSONValue>) { jobs[name] = job }
     func keep(watch name: String, _ watch: Changes.Iterator?) { watches[name] = watch }
