@@ -54,6 +54,7 @@ use crate::{
         queries::Queries,
         reads::{Queues, Reads},
         registry::Registry,
+        tokens::JwtCache,
         watches::Watches,
     },
 };
@@ -89,6 +90,8 @@ pub struct Active {
     pub settings: settings::Service,
     /// The devices that wait for changes of settings.
     pub waiting: Arc<Waiting>,
+    /// The JWTs of requests that were verified already.
+    pub jwts: JwtCache,
     /// When the keys of a JWT's issuer were last fetched.
     pub last_key_fetch: issuers::LastFetch,
     /// Alarms for operators: shown in the status as long as they apply.
@@ -221,6 +224,7 @@ impl NodeContext {
             handle,
             settings: settings::Service::new(native.clone(), closing.clone()),
             waiting,
+            jwts: JwtCache::default(),
             last_key_fetch: issuers::LastFetch::default(),
             native,
             zookeeper,

@@ -5,11 +5,15 @@
 //! node catches up before it refuses one. Not here: what a token permits, and closing connections
 //! when it is revoked (`deliver.rs`).
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_common::{error::RequestError, jwt::Jwt};
 use quorate_model::{Code, Identity};
-use quorate_tree::{View, access::JWT};
+use quorate_tree::{
+    View,
+    access::{Issuer, JWT, issuer_and_subject},
+};
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -17,6 +21,9 @@ use crate::replication::read::Reader;
 
 /// Maximum time that a node waits to catch up.
 const DEADLINE: Duration = Duration::from_secs(5);
+
+/// JWTs whose verification is remembered. They take about 200 bytes each.
+const REMEMBERED_MAX: usize = 16_384;
 
 /// A client with a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,11 +91,79 @@ pub async fn authenticate(
     secret: &[u8],
     wall_ms: u64,
 ) -> Result<TokenClient, RequestError> {
+    authenticate_by(reader, secret, |view| find(view, secret, wall_ms)).await
+}
+
+async fn authenticate_by(
+    reader: &Reader,
+    secret: &[u8],
+    find: impl Fn(&View) -> Result<Option<TokenClient>, RequestError>,
+) -> Result<TokenClient, RequestError> {
     let deadline = Instant::now() + DEADLINE;
-    if let Some(known) = find(&*reader.view(deadline).await?, secret, wall_ms)? {
+    if let Some(known) = find(&*reader.view(deadline).await?)? {
         return Ok(known);
     }
     reader.barrier(deadline).await?;
     let unknown = if Jwt::decode(secret).is_some() { unknown_jwt } else { unknown_token };
-    find(&*reader.view(deadline).await?, secret, wall_ms)?.ok_or_else(unknown)
+    find(&*reader.view(deadline).await?)?.ok_or_else(unknown)
+}
+
+/// Remembers which JWTs are valid, because a device sends its token with each request, and checking
+/// a signature takes longer than a write.
+#[derive(Debug, Default)]
+pub struct JwtCache(Mutex<Remembered>);
+
+#[derive(Debug, Default)]
+struct Remembered {
+    /// By the hash of the token.
+    clients: BTreeMap<[u8; 32], TokenClient>,
+    /// Their issuers, as they were when the tokens were verified.
+    issuers: BTreeMap<String, Issuer>,
+}
+
+impl Remembered {
+    /// Returns the client of a token, unless that has expired or its issuer has changed.
+    fn get(&self, view: &View, hash: &[u8; 32], wall_ms: u64) -> Option<TokenClient> {
+        let client = self.clients.get(hash).filter(|client| wall_ms < client.expires_ms)?;
+        let (name, _) = issuer_and_subject(&client.identity)?;
+        (self.issuers.get(name)? == view.access().issuer(name)?).then(|| client.clone())
+    }
+
+    /// Remembers a client that was found in this view, if it has a JWT.
+    fn insert(&mut self, view: &View, hash: [u8; 32], client: &TokenClient) {
+        let Some((name, _)) = issuer_and_subject(&client.identity) else { return };
+        let Some(issuer) = view.access().issuer(name) else { return };
+        if self.issuers.get(name).is_some_and(|known| known != issuer) {
+            *self = Self::default();
+        }
+
+        // The order of hashes is random, so any token may be the one that is forgotten.
+        if self.clients.len() >= REMEMBERED_MAX {
+            let next = self.clients.range(hash..).next().or(self.clients.first_key_value());
+            let forgotten = next.map_or(hash, |(next, _)| *next);
+            self.clients.remove(&forgotten);
+        }
+        self.issuers.entry(name.into()).or_insert_with(|| issuer.clone());
+        self.clients.insert(hash, client.clone());
+    }
+}
+
+impl JwtCache {
+    /// As [`authenticate`], but a JWT is verified only the first time.
+    pub async fn authenticate(
+        &self,
+        reader: &Reader,
+        secret: &[u8],
+        wall_ms: u64,
+    ) -> Result<TokenClient, RequestError> {
+        let hash = Sha256::digest(secret).into();
+        let find_and_remember = |view: &View| {
+            if let Some(client) = self.0.lock().get(view, &hash, wall_ms) {
+                return Ok(Some(client));
+            }
+            let found = find(view, secret, wall_ms)?;
+            Ok(found.inspect(|client| self.0.lock().insert(view, hash, client)))
+        };
+        authenticate_by(reader, secret, find_and_remember).await
+    }
 }

@@ -200,7 +200,10 @@ async fn malformed_requests_are_refused_and_change_nothing() -> Result<()> {
     let shop = Shop::start(jwks(1), String::new()).await?;
     let ann = token(1, json!({}));
     let sync = async |body: Value| shop.post("/v1/settings/notes/sync", &ann, body).await;
-    let set = |number: u64, value: Value| json!({"number": number, "edits": [{"op": "set", "key": "theme", "value": value}]});
+    let set = |number: u64, value: Value| {
+        let edit = json!({"op": "set", "key": "theme", "value": value});
+        json!({"number": number, "edits": [edit]})
+    };
 
     let many: Vec<_> = (1..=65).map(|number| set(number, json!(1))).collect();
     for (body, code) in [
@@ -407,10 +410,10 @@ async fn keys_rotate_and_devices_refresh_their_tokens() -> Result<()> {
     let device = device.settings("notes").token(fresh).open().await?;
     device.flush(TIMEOUT).await?;
 
+    // An expired token causes no fetch, after which the next one would have to wait.
+    assert_eq!(shop.read(&token(1, json!({"exp": now() - 1})), "ann").await?, 401);
     *seed.lock().expect("no panic") = 2;
-    let rotated = token(2, json!({}));
-    until("the new key is known", async || shop.read(&rotated, "ann").await.ok() == Some(200))
-        .await;
+    assert_eq!(shop.read(&token(2, json!({})), "ann").await?, 200);
     provider.abort();
     assert_eq!(shop.read(&token(1, json!({})), "ann").await?, 401);
     device.set("theme", "dark")?;
@@ -424,6 +427,23 @@ async fn keys_rotate_and_devices_refresh_their_tokens() -> Result<()> {
     let problems = futures::StreamExt::filter_map(device.statuses(), async |status| status.problem);
     assert_eq!(next(problems).await.code(), Code::AuthFailed);
     assert_eq!(device.get("theme"), Some(json!("dark")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_token_that_was_accepted_ends_with_its_key() -> Result<()> {
+    let shop = Shop::start(jwks(1), String::new()).await?;
+    let old = token(1, json!({}));
+    assert_eq!(shop.read(&old, "ann").await?, 200);
+
+    let issuer = shop.admin.access().await?.issuers.remove(0);
+    shop.admin.add_issuer(Issuer { keys: jwks(2), ..issuer }).await?;
+    until("the old token is refused", async || shop.read(&old, "ann").await.ok() == Some(401))
+        .await;
+
+    // The new key doesn't vouch for the tokens of the old one.
+    assert_eq!(shop.read(&token(2, json!({})), "ann").await?, 200);
+    assert_eq!(shop.read(&old, "ann").await?, 401);
     Ok(())
 }
 

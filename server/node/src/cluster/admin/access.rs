@@ -36,10 +36,7 @@ use super::{
     issuers,
     service::{about, status},
 };
-use crate::{
-    node::{Active, NodeContext},
-    session::tokens,
-};
+use crate::node::{Active, NodeContext};
 
 /// A change is applied within this time, or the client gets an error with the reason.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -111,9 +108,9 @@ pub async fn requester(
             Credential::Token(secret) => {
                 let active = context.require_active()?;
                 let secret = secret.as_bytes();
-                let mut known = tokens::authenticate(&active.reader, secret, wall_ms).await;
-                if known.is_err() && issuers::renew_for(&active, secret).await {
-                    known = tokens::authenticate(&active.reader, secret, wall_ms).await;
+                let mut known = active.jwts.authenticate(&active.reader, secret, wall_ms).await;
+                if known.is_err() && issuers::renew_for(&active, secret, wall_ms).await {
+                    known = active.jwts.authenticate(&active.reader, secret, wall_ms).await;
                 }
                 let known = known?;
                 expires_ms = expires_ms.min(known.expires_ms);

@@ -40,13 +40,29 @@ pub async fn run(context: Weak<NodeContext>) {
     }
 }
 
-/// Fetches the keys of a refused token's issuer, unless keys were fetched a moment ago. Returns
-/// whether they have changed.
-pub(super) async fn renew_for(active: &Active, token: &[u8]) -> bool {
+/// Fetches the keys of a refused token's issuer if none of them has signed it, unless keys were
+/// fetched a moment ago. Returns whether they have changed.
+pub(super) async fn renew_for(active: &Active, token: &[u8], wall_ms: u64) -> bool {
+    let is_paused = |last: &Option<Instant>| last.is_some_and(|last| last.elapsed() < PAUSE);
+    if is_paused(&active.last_key_fetch.0.lock()) {
+        return false;
+    }
+
+    // Tokens expire all the time. They must not delay the fetch for one with a new key.
     let Some(token) = jwt::Jwt::decode(token) else { return false };
+    let may_have_new_key = |(_, issuer): (&str, &Issuer)| {
+        !issuer.url.is_empty()
+            && token.is_from(&issuer.issuer, &issuer.audience)
+            && token.verify(&issuer.keys, wall_ms) == Ok(None)
+    };
+    let view = active.reader.view(Instant::now() + PAUSE).await;
+    if !view.is_ok_and(|view| view.access().issuers().any(may_have_new_key)) {
+        return false;
+    }
+
     {
         let mut last = active.last_key_fetch.0.lock();
-        if last.is_some_and(|last| last.elapsed() < PAUSE) {
+        if is_paused(&last) {
             return false;
         }
         *last = Some(Instant::now());
