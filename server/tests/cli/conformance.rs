@@ -269,14 +269,21 @@ fn run(
             json!({"succeeded": succeeded, "steps": results})
         }
         "watch" | "next" | "stop" => run_watch(step, &client, objects, cancelled)?,
-        "offline" => client.pause().into(),
-        "online" => client.resume().into(),
+        "offline" => {
+            client.pause();
+            Value::Null
+        }
+        "online" => {
+            client.resume();
+            Value::Null
+        }
         "settings" => {
             let options =
                 json!({"defaults": step["defaults"], "local": step["local"], "has_token": false});
             let settings = client.settings(&text(&step["app"]), &options.to_string())?;
             wait(settings.open(), cancelled)?;
-            put(&objects.settings, &name, settings).into()
+            put(&objects.settings, &name, settings);
+            Value::Null
         }
         "edit" | "values" | "flush" | "conflict" | "problem" => {
             run_settings(step, &get(&objects.settings, &name), cancelled)?

@@ -154,7 +154,7 @@ async fn an_app_can_name_its_own_instance_before_it_has_users() -> Result<()> {
     let changes = laptop.changes();
     phone.set("theme", "dark")?;
     assert_eq!(next(changes).await, ["theme"]);
-    assert!(staff.exists(&format!("{RECIPES_ROOT}/own/documents/notes/ann")).await?.is_some());
+    assert!(staff.exists(format!("{RECIPES_ROOT}/own/documents/notes/ann")).await?.is_some());
 
     staff.user_settings("shop")?.update("ann", vec![Edit::set("theme", "dark")]).await?;
     assert_eq!(name_instance("shop").await, Err(Code::Conflict));

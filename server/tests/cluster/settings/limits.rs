@@ -226,7 +226,7 @@ async fn the_fuel_of_one_call_suffices_for_the_largest_history() -> Result<()> {
     devices.edit(&[searches.clone(), each(Kind::Set, &keys[..62], "5")].concat()).await?;
     devices.edit(&[searches, each(Kind::Remove, &removed[129..], "")].concat()).await?;
 
-    let stored = client.get(&format!("{RECIPES_ROOT}/settings/documents/notes/ann")).await?;
+    let stored = client.get(format!("{RECIPES_ROOT}/settings/documents/notes/ann")).await?;
     let data = stored.data.unwrap_or_default();
     let document = Document::decode(&data).expect("it was encoded");
     let run = document.device(1 + devices.runs % 32).and_then(|device| device.runs.last());
