@@ -11,7 +11,7 @@ const { until, useServer } = require('./helper')
 
 const open = useServer({ own: true })
 const component = path.join(__dirname, '../../examples/rate-limiter/rate-limiter.wasm')
-const modules = ['admin', 'assignment', 'client', 'consumer', 'flags', 'lease', 'leases', 'recipes', 'stream', 'values']
+const modules = 'admin assignment client consumer flags lease leases recipes settings stream values'.split(' ')
 
 /** Returns the names of all public methods, each with a mock that counts its calls. */
 function countCalls(t) {
@@ -74,6 +74,18 @@ async function flags(client) {
   flags.setContext({})
   assert.deepEqual(flags.snapshot().names(), [])
   for (const read of ['bool', 'string', 'number', 'json', 'details']) flags[read]('none', null)
+}
+
+async function settings(client) {
+  const notes = await client.settings('notes')
+  notes.set('theme', 'dark')
+  notes.remove('theme')
+  notes.add('tags', 'a')
+  notes.discard('tags', 'a')
+  notes.increment('starts')
+  await notes.flush()
+  assert.deepEqual([notes.get('starts'), notes.values], [1, { starts: 1, tags: [] }])
+  notes.close()
 }
 
 async function locks(client) {
@@ -307,7 +319,7 @@ test('every method works with only its required arguments', { timeout: 300_000 }
   const client = await open(t)
 
   const recipes = [locks, elections, barriers, queues, values, partitions, loops]
-  for (const use of [znodes, session, flags, ...recipes, namespaces, components, cluster, access]) {
+  for (const use of [znodes, session, flags, settings, ...recipes, namespaces, components, cluster, access]) {
     await t.test(use.name, () => use(client, t))
   }
   await client.close()
