@@ -50,6 +50,7 @@ struct Service {
 
 /// A device that speaks the protocol itself, so that it costs little on this side.
 struct Device {
+    address: String,
     connection: HttpConnection,
     token: String,
     response: Value,
@@ -66,7 +67,14 @@ impl Service {
 
     async fn device(&self, user: &str) -> Result<Device> {
         let connection = HttpConnection::open(&Tcp, &self.address).await?;
-        Ok(Device { connection, token: self.token(user), response: Value::Null, number: 0 })
+        let address = self.address.clone();
+        Ok(Device {
+            address,
+            connection,
+            token: self.token(user),
+            response: Value::Null,
+            number: 0,
+        })
     }
 }
 
@@ -81,7 +89,14 @@ impl Device {
             .header("authorization", format!("Bearer {}", self.token))
             .body(body.to_string())?;
 
-        let (status, response) = self.connection.send(request).await?;
+        // The node closes a connection that has been idle for 10 s.
+        let mut sent = self.connection.send(request.clone()).await;
+        if sent.is_err() {
+            self.connection = HttpConnection::open(&Tcp, &self.address).await?;
+            sent = self.connection.send(request).await;
+        }
+
+        let (status, response) = sent?;
         ensure!(status == 200, "status {status}: {}", String::from_utf8_lossy(&response));
         self.response = serde_json::from_slice(&response)?;
         Ok(())
