@@ -196,12 +196,8 @@ fn run(
     let operation = step["do"].as_str().expect("a step has `do`");
     if let "kill" | "restart" | "pause" | "resume" = operation {
         let line = format!("{operation} {}\n", step["node"]);
-        cluster
-            .commands
-            .lock()
-            .expect("no panic")
-            .write_all(line.as_bytes())
-            .expect("the cluster runs");
+        let mut commands = cluster.commands.lock().expect("no panic");
+        commands.write_all(line.as_bytes()).expect("the cluster runs");
         return Ok(Value::Null);
     }
 

@@ -183,12 +183,11 @@ impl NodeContext {
         let contact = Arc::new(Contact::new(self.seams.clock.clone()));
         let reader =
             Reader::new(node, handle.clone(), registry.proposer().clone(), contact.clone());
-        let planners = recipes.clone();
-        let queries = Queries::spawn(&self.seams.lanes, recipes).map_err(|error| {
+        let queries = Queries::spawn(&self.seams.lanes, recipes.clone()).map_err(|error| {
             StartError::Unusable(format!("the query thread cannot be started: {error}"))
         })?;
         let (reads, read_queues) = Reads::new(reader.clone(), queries);
-        let planner = Planner::spawn(&self.seams.lanes, planners).map_err(|error| {
+        let planner = Planner::spawn(&self.seams.lanes, recipes).map_err(|error| {
             StartError::Unusable(format!("the planner's thread cannot be started: {error}"))
         })?;
         let lease = Duration::from_millis(self.options.timing.election_max_ms);
