@@ -291,7 +291,15 @@ fn golden() -> Vec<(&'static str, String)> {
     lines.extend(frames());
     lines.extend(cluster());
     lines.extend(recipes());
+    lines.extend(log_stream());
     lines
+}
+
+fn log_stream() -> Vec<(&'static str, String)> {
+    let request = v1::FollowLogRequest { cluster: Bytes::from_static(b"c"), first_index: 1 };
+    let entry = v1::LogEntry { index: 1, term: 2, command: Bytes::from_static(b"x") };
+    let batch = v1::LogBatch { entries: vec![entry], digest: "d".into() };
+    vec![("FollowLogRequest", hex(&request)), ("LogBatch", hex(&batch))]
 }
 
 fn frames() -> Vec<(&'static str, String)> {
@@ -548,6 +556,7 @@ fn frozen_bytes_decode_to_the_same_message() {
             "StatusReply" => hex(&v1::StatusReply::decode(bytes).expect(line)),
             "SnapshotChunk" => hex(&v1::SnapshotChunk::decode(bytes).expect(line)),
             "RecordingChunk" => hex(&v1::RecordingChunk::decode(bytes).expect(line)),
+            "LogBatch" => hex(&v1::LogBatch::decode(bytes).expect(line)),
             _ => continue, // administration: its bytes are frozen above, and nothing converts them
         };
         assert_eq!(again, text, "{name}");

@@ -1,9 +1,10 @@
 //! `recipe shadow`: follows the log of a cluster, and reports where another component would answer
 //! differently from the active one.
 //!
-//! It begins with a recording, and continues with the log of any node. If that node fails, it
-//! continues at the same entry with another one. Not here: the comparison
-//! (`crate::replay::shadow`).
+//! It begins with a recording, and continues with the log. Not here: getting that from a node
+//! (`shadow/log.rs`), and the comparison (`crate::replay::shadow`).
+
+mod log;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,19 +19,17 @@ use quorate_cli::{
     output::id,
 };
 use quorate_model::Zxid;
-use quorate_node::recipes::{
-    engine::{self, STACK_BYTES},
-    recording::Entry,
-};
+use quorate_node::recipes::recording::Entry;
 use quorate_proto::v1;
 use quorate_recipe_sim::Cost;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
-use tonic::{Code, Status, Streaming};
 
+use self::log::Log;
 use super::{
-    author::read,
+    author::{self, read},
     replay::{diverged, lines},
+    script::with_large_stack,
 };
 use crate::replay::{
     Divergence,
@@ -40,12 +39,6 @@ use crate::replay::{
 /// Number of differences that are printed for one method. Later ones are only counted, because a
 /// new field in an answer makes every call differ.
 const PRINTED_MAX: u64 = 10;
-
-/// The pause between two attempts to reach a node.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
-
-/// Maximum size of a batch of entries, in bytes. It is above the size of the largest entry.
-const BATCH_MAX_BYTES: usize = 16 << 20;
 
 /// Arguments of `recipe shadow`.
 #[derive(Clone, Debug, clap::Args)]
@@ -70,22 +63,17 @@ impl From<ShadowError> for Failure {
 }
 
 pub(super) fn run(globals: &Globals, args: &ShadowArgs) -> Outcome {
-    std::thread::scope(|scope| {
-        let builder = std::thread::Builder::new().name("shadow".into()).stack_size(STACK_BYTES);
-        let worker = builder.spawn_scoped(scope, || block_on(shadow(globals, args)))?;
-        let panicked = |_| Err(Failure::failed("an entry cannot be applied; see above"));
-        worker.join().unwrap_or_else(panicked)
-    })
+    with_large_stack(|| block_on(shadow(globals, args)))
 }
 
 async fn shadow(globals: &Globals, args: &ShadowArgs) -> Outcome {
-    let host = engine::host().map_err(Failure::failed)?;
+    let host = author::host()?;
     let against = host.admit(&read(&args.file)?).map_err(|why| {
         Failure::usage(format!("{}: a node would refuse it: {why}", args.file.display()))
     })?;
 
     let shadow = Shadow::after(&download(globals).await?, &args.name, &against, Arc::new(host))?;
-    let batches = open_log(globals, &shadow).await?;
+    let log = Log::open(globals, shadow.cluster(), shadow.next_index()).await?;
     let mut run =
         Run { globals, args, after: shadow.last_zxid(), shadow, differences: BTreeMap::new() };
 
@@ -98,7 +86,7 @@ async fn shadow(globals: &Globals, args: &ShadowArgs) -> Outcome {
     ));
 
     let ended = tokio::select! {
-        ended = run.follow(batches) => ended,
+        ended = run.follow(log) => ended,
         () = tokio::time::sleep(args.duration.unwrap_or(Duration::MAX)) => Ok(()),
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
@@ -120,30 +108,6 @@ async fn download(globals: &Globals) -> Outcome<Vec<u8>> {
     Ok(recording)
 }
 
-/// Asks the first node that can be reached for the entries that the shadow doesn't have yet.
-async fn open_log(globals: &Globals, shadow: &Shadow<'_>) -> Outcome<Streaming<v1::LogBatch>> {
-    let mut admin = admin::connect(globals).await?.max_decoding_message_size(BATCH_MAX_BYTES);
-    let request = v1::FollowLogRequest {
-        cluster: shadow.cluster().to_be_bytes().to_vec().into(),
-        first_index: shadow.next_index(),
-    };
-    Ok(admin.follow_log(request).await.map_err(refused)?.into_inner())
-}
-
-fn refused(status: Status) -> Failure {
-    match status.code() {
-        Code::Unimplemented => Failure::failed(
-            "this node's version has no shadow runs; upgrade it, name another node with \
-             --endpoints, or use `quorate recipe record` and `replay`",
-        ),
-        Code::OutOfRange => Failure::failed(format!(
-            "the shadow run has fallen too far behind: {}; start it again, or on a faster machine",
-            status.message()
-        )),
-        _ => admin::refused(status),
-    }
-}
-
 /// A shadow run and its findings.
 struct Run<'a> {
     globals: &'a Globals,
@@ -157,13 +121,9 @@ struct Run<'a> {
 
 impl Run<'_> {
     /// Compares entries until there are enough calls.
-    async fn follow(&mut self, mut batches: Streaming<v1::LogBatch>) -> Outcome {
+    async fn follow(&mut self, mut log: Log<'_>) -> Outcome {
         while !self.has_enough_calls() {
-            match batches.message().await.map_err(refused) {
-                Ok(Some(batch)) => self.compare(batch)?,
-                Err(failure) if failure.exit != Exit::Unreachable => return Err(failure),
-                Ok(None) | Err(_) => batches = self.reconnect().await?,
-            }
+            self.compare(log.next_batch().await?)?;
             // A stream that is always ready would hide signals and the end of the duration.
             tokio::task::yield_now().await;
         }
@@ -172,22 +132,6 @@ impl Run<'_> {
 
     fn has_enough_calls(&self) -> bool {
         self.args.calls.is_some_and(|calls| self.shadow.calls() >= calls)
-    }
-
-    async fn reconnect(&self) -> Outcome<Streaming<v1::LogBatch>> {
-        let output = self.globals.output();
-        output.remark("the connection is lost; trying all nodes");
-        loop {
-            tokio::time::sleep(RETRY_PAUSE).await;
-            match open_log(self.globals, &self.shadow).await {
-                Err(failure) if failure.exit == Exit::Unreachable => {}
-                Err(failure) => return Err(failure),
-                Ok(batches) => {
-                    output.remark(&format!("continuing after entry {}", self.shadow.last_zxid()));
-                    return Ok(batches);
-                }
-            }
-        }
     }
 
     fn compare(&mut self, batch: v1::LogBatch) -> Outcome {

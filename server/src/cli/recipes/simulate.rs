@@ -5,6 +5,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Instant,
 };
 
@@ -16,7 +17,7 @@ use quorate_recipe_sim::{Card, Faults, Plan, Portions, Run, Scenario, Subject};
 use quorate_tree::recipe::RUN_FUEL;
 use serde_json::{Value, json};
 
-use super::author::{component_of, read};
+use super::author::{component_of, host, read};
 
 /// Number of runs for reducing a failure to a smaller one.
 const SHRINK_RUNS: u32 = 1_000;
@@ -92,7 +93,8 @@ pub(super) fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
     let wrong = |error: quorate_recipe_sim::SimError| Failure::failed(error.to_string());
     let plan = Plan::parse(&text).map_err(wrong)?;
     let file = args.component.clone().map_or_else(|| component_of(&args.folder), Ok)?;
-    let subject = Subject::new(&read(&file)?, plan).map_err(wrong)?;
+    let host = host()?;
+    let subject = Subject::on(&host, &read(&file)?, plan, Arc::new(host.clone())).map_err(wrong)?;
 
     if let Some(seed) = args.seed {
         return simulate_one(globals, &subject, args, seed);

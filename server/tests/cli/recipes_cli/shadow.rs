@@ -42,18 +42,35 @@ impl Setup {
 
 #[test]
 fn a_shadow_run_compares_every_call_although_its_node_is_killed() {
-    let setup = Setup::new(&[]);
-    let add = || assert_eq!(setup.code(&["counter", "add", "n", "1"]), Some(0));
-    add();
-    setup.cluster.json(&["sync"]);
+    compares_every_call_after(Signal::KILL);
+}
 
+#[test]
+fn a_shadow_run_compares_every_call_although_its_node_hangs() {
+    compares_every_call_after(Signal::STOP);
+}
+
+fn compares_every_call_after(signal: Signal) {
+    let setup = Setup::new(&[]);
+    let (_, others) = setup.cluster.endpoints.split_once(',').expect("three nodes");
+    let add = || {
+        let added = dev::quorate(others, &["counter", "add", "n", "1", "--timeout", "60s"]);
+        assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
+    };
+
+    // The command uses the first node that it can reach.
     let shadow = setup.shadow("same", &["counter", COUNTER, "--calls", "4", "-o", "json"]);
     add();
-    // The command uses the first node that it can reach.
-    kill_process(pid(setup.cluster.pids[0]), Signal::KILL).expect("it runs");
+    let node = pid(setup.cluster.pids[0]);
+    kill_process(node, signal).expect("it runs");
     (0..3).for_each(|_| add());
-    assert_eq!(shadow.code(), Some(0), "{}", setup.text("same.err"));
-    assert!(setup.text("same.err").contains("continuing after entry"));
+
+    let code = shadow.code();
+    if signal == Signal::STOP {
+        kill_process(node, Signal::KILL).expect("it is only paused");
+    }
+    assert_eq!(code, Some(0), "{}", setup.text("same.err"));
+    assert!(setup.text("same.err").contains("continuing with"));
 
     let [summary] = &setup.json_lines("same")[..] else { panic!("{}", setup.text("same")) };
     assert_eq!((&summary["calls"], &summary["differences"]), (&json!(4), &json!(0)));
@@ -105,7 +122,7 @@ fn a_node_serves_four_shadow_runs_and_wrong_input_is_refused() {
     assert!(!refused.status.success() && message.contains("4 shadow runs already"), "{message}");
 
     running.pop();
-    wait("a killed run makes room", || setup.code(&briefly) == Some(0));
+    wait("a killed run frees its place", || setup.code(&briefly) == Some(0));
 
     let unknown = setup.refused(6, &["recipe", "shadow", "conter", COUNTER]);
     assert!(unknown.contains("no instance conter") && unknown.contains("counter"), "{unknown}");
