@@ -3,8 +3,7 @@
 //! The project builds and passes its tests without changes and without a network, because it
 //! contains the guest crate, or the library and the test bench of its language.
 //!
-//! Not here: writing the files. The caller does that, and checks whether
-//! the folder exists.
+//! Not here: writing the files. The caller does that, and checks whether the folder exists.
 
 use anyhow::{Result, bail};
 

@@ -79,7 +79,8 @@ static void dispatch(const char *name, value *arguments);
 // The first error of a host function. The interpreter throws it when that function returns.
 static char problem[200];
 
-__attribute__((cold, noinline, format(printf, 1, 2))) static void complain(const char *format, ...) {
+__attribute__((cold, noinline, format(printf, 1, 2)))
+static void complain(const char *format, ...) {
     if (problem[0]) return;
 
     va_list arguments;

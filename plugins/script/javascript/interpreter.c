@@ -172,6 +172,11 @@ static value host_function(JSContext *_, value self, int count, value *arguments
     return exception;
 }
 
+// Whether a promise has a continuation to run. No recipe ever runs one.
+static value has_jobs(JSContext *_, value self, int count, value *arguments) {
+    return new_boolean(JS_IsJobPending(JS_GetRuntime(context)));
+}
+
 // ---- building
 
 static void start_engine(size_t stack_bytes) {
@@ -197,6 +202,7 @@ static void start_engine(size_t stack_bytes) {
             JS_NewCFunctionMagic(context, host_function, "", 0, JS_CFUNC_generic_magic, index);
         JS_SetPropertyStr(context, host, HOST_FUNCTIONS[index].name, function);
     }
+    JS_SetPropertyStr(context, host, "has_jobs", JS_NewCFunction(context, has_jobs, "", 0));
     JS_SetPropertyStr(context, host, "files", new_object());
 
     value global = JS_GetGlobalObject(context);

@@ -210,7 +210,8 @@ void stable_sort(mp_obj_list_t *list, mp_obj_t key_function, bool is_reversed) {
     keyed *to = allocated + count;
     for (size_t at = 0; at < count && list->len == count; at++) {
         mp_obj_t item = list->items[at];
-        mp_obj_t key = key_function == mp_const_none ? item : mp_call_function_1(key_function, item);
+        mp_obj_t key =
+            key_function == mp_const_none ? item : mp_call_function_1(key_function, item);
         from[is_reversed ? count - 1 - at : at] = (keyed){key, item};
     }
 
@@ -307,8 +308,8 @@ double round_exactly(double number, mp_int_t digits) {
 
 // ---- recursion
 
-// A call of Python nests up to twelve functions of WebAssembly if a built-in makes it. This limit is
-// reached before the host's 512, which would end the run without a traceback.
+// A call of Python nests up to twelve functions of WebAssembly if a built-in makes it. This limit
+// is reached before the host's 512, which would end the run without a traceback.
 #define DEPTH_MAX 40
 
 mp_vm_return_kind_t execute_within_depth(mp_code_state_t *state, mp_obj_t thrown) {

@@ -33,9 +33,13 @@ static value new_absent(void) { return mp_const_none; }
 static value new_null(void) { return mp_const_none; }
 static value new_boolean(bool flag) { return mp_obj_new_bool(flag); }
 static value new_integer(int64_t number) { return mp_obj_new_int(number); }
-static value new_large_integer(text digits) { return mp_parse_num_integer(SPLIT(digits), 10, NULL); }
+static value new_large_integer(text digits) {
+    return mp_parse_num_integer(SPLIT(digits), 10, NULL);
+}
 static value new_float(double number) { return mp_obj_new_float(number); }
-static value new_bytes(text bytes) { return mp_obj_new_bytes((const byte *)bytes.at, bytes.length); }
+static value new_bytes(text bytes) {
+    return mp_obj_new_bytes((const byte *)bytes.at, bytes.length);
+}
 static value new_list(size_t count, value *items) { return mp_obj_new_list(count, items); }
 static value new_object(void) { return mp_obj_new_dict(4); }
 
@@ -190,7 +194,8 @@ void print_to_log(const char *characters, unsigned long length) {
 // Adds a name to `__annotations__` of the class that is being defined. Types aren't evaluated.
 static value annotate(value name) {
     value key = MP_OBJ_NEW_QSTR(MP_QSTR___annotations__);
-    mp_map_elem_t *entry = mp_map_lookup(&mp_locals_get()->map, key, MP_MAP_LOOKUP_ADD_IF_NOT_FOUND);
+    mp_map_elem_t *entry =
+        mp_map_lookup(&mp_locals_get()->map, key, MP_MAP_LOOKUP_ADD_IF_NOT_FOUND);
     if (entry->value == MP_OBJ_NULL) entry->value = new_object();
     return mp_obj_dict_store(entry->value, name, mp_const_none);
 }

@@ -11,7 +11,8 @@ __asm__(".globaltype unwinding, i32\n"
         "unwinding:\n"
         ".globaltype __stack_pointer, i32\n");
 
-#define GET(global, variable) __asm__ volatile("global.get " #global "\nlocal.set %0" : "=r"(variable))
+#define GET(global, variable) \
+    __asm__ volatile("global.get " #global "\nlocal.set %0" : "=r"(variable))
 #define SET(global, number) __asm__ volatile("local.get %0\nglobal.set " #global : : "r"(number))
 
 typedef struct {

@@ -58,4 +58,5 @@ void print_to_log(const char *characters, unsigned long length);
 
 // The patched compiler calls this for each annotated name in a class, which `dataclass` needs.
 extern const struct _mp_obj_fun_builtin_fixed_t annotate_function;
-#define MICROPY_PORT_BUILTINS {MP_ROM_QSTR(MP_QSTR___annotate_name__), MP_ROM_PTR(&annotate_function)},
+#define MICROPY_PORT_BUILTINS \
+    {MP_ROM_QSTR(MP_QSTR___annotate_name__), MP_ROM_PTR(&annotate_function)},

@@ -31,6 +31,8 @@ MISTAKES = [
     ("ts", "import fs from 'node:fs'; fs.read()", ["cannot import 'node:fs'", "a.ts:2"]),
     ("ts", "import b from './b'; b()", ["cannot import './b'", "a.ts:2"]),
     ("ts", "call({}, async () => 1)", ["can't be async", "a.ts:2"]),
+    ("ts", "const f = () => import('./b')", ["import() is async", "a.ts:2"]),
+    ("ts", "Promise.resolve().then(() => 1)", ["waits for a promise", "in a.ts"]),
     ("ts", "call({ n: 5 }, () => 1)", ["`n` needs a type", "a.ts:2"]),
     ("ts", "int(1, 2 ** 53)", ["within 2^53 - 1", "a.ts:2"]),
     ("ts", "int(1, 5, 6)", ["the default 6 is not an integer from 1 to 5", "a.ts:2"]),

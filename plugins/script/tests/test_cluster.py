@@ -100,7 +100,8 @@ def test_a_type_checker_refuses_wrong_arguments_of_a_generated_client(
     (tmp_path / "client.py").write_text(stubs + wrong)
 
     sdk = str(ROOT / "sdk-python/python")
-    printed = run(tmp_path, "sh", "-c", "mypy --strict client.py >&2", code=1, MYPYPATH=sdk)
+    mypy = "mypy --strict --follow-imports=silent client.py >&2"
+    printed = run(tmp_path, "sh", "-c", mypy, code=1, MYPYPATH=sdk)
     assert 'List item 0 has incompatible type "str"; expected "int"' in printed
     assert "Found 1 error" in printed
 

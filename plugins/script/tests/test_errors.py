@@ -98,6 +98,15 @@ def test_javascript_never_rounds_an_integer(component: Callable[[str], Path]) ->
     assert place("probe.ts", "large") in error.detail
 
 
+def test_a_promise_that_is_not_returned_undoes_the_call(component: Callable[[str], Path]) -> None:
+    bench = Bench(component("probe.ts"))
+    error = mistake(bench, "unawaited")
+
+    assert "some code waits for a promise" in error.detail
+    assert error.detail.endswith("in the method mistake")
+    assert bench.paths() == ["hooks"]
+
+
 def test_python_keeps_large_integers(component: Callable[[str], Path]) -> None:
     bench = Bench(component("probe.py"))
     value = [2**46, 2**47, 2**53, 2**53 + 1, -(2**63), 2**64, 10**40]

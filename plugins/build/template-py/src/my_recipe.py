@@ -10,10 +10,16 @@ recipe("my-recipe", "0.1.0")
 LIMIT = integer(1, 1000, 10)
 
 
+def times_of(key: str) -> list[int]:
+    if key in ("status", "events"):
+        raise Failure("bad-arguments", f"the znode {key} belongs to the server; use another key")
+    return tree.get(key) or []
+
+
 @call("allowed, and left or retry-ms", key=key, limit=LIMIT, window_ms=integer(1, 86_400_000, 1000))
 def hit(key: str, limit: int, window_ms: int) -> dict[str, int]:
     now = context.now()
-    times = [time for time in tree.get(key, []) if time + window_ms > now]
+    times = [time for time in times_of(key) if time + window_ms > now]
     if len(times) >= limit:
         return {"allowed": False, "retry-ms": times[-limit] + window_ms - now}
 
@@ -26,7 +32,7 @@ def hit(key: str, limit: int, window_ms: int) -> dict[str, int]:
 
 @query("hits: their times, oldest first", key=key)
 def hits(key: str) -> dict[str, list[int]]:
-    return {"hits": tree.get(key, [])}
+    return {"hits": times_of(key)}
 
 
 @query("fails if a key has too many hits; `quorate recipe sim` checks it", limit=LIMIT)

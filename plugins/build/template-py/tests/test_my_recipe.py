@@ -37,6 +37,7 @@ def test_nothing_is_kept_of_a_quiet_key(bench: Bench) -> None:
 
 
 def test_wrong_arguments_are_refused(bench: Bench) -> None:
-    with pytest.raises(RecipeError) as refused:
-        bench.call(bench.session(), "hit", {"key": "ann", "limit": 0})
-    assert refused.value.code == "bad-arguments"
+    for args in [{"key": "ann", "limit": 0}, {"key": "status"}]:
+        with pytest.raises(RecipeError) as refused:
+            bench.call(bench.session(), "hit", args)
+        assert refused.value.code == "bad-arguments"

@@ -5,6 +5,13 @@ import { call, context, Failure, int, key, query, recipe, tree } from 'quorate/r
 
 const limit = int(1, 1000, 10)
 
+function timesOf(key: string) {
+  if (key === 'status' || key === 'events') {
+    throw new Failure('bad-arguments', `the znode ${key} belongs to the server; use another key`)
+  }
+  return tree.get<number[]>(key) ?? []
+}
+
 export default recipe({
   name: 'my-recipe',
   version: '0.1.0',
@@ -14,7 +21,7 @@ export default recipe({
       (args) => {
         const now = context.now()
         const window = args['window-ms']
-        const hits = (tree.get<number[]>(args.key) ?? []).filter((hit) => hit + window > now)
+        const hits = timesOf(args.key).filter((hit) => hit + window > now)
         if (hits.length >= args.limit) {
           return { allowed: false, 'retry-ms': hits[hits.length - args.limit] + window - now }
         }
@@ -30,7 +37,7 @@ export default recipe({
 
     hits: query(
       { key },
-      (args) => ({ hits: tree.get<number[]>(args.key) ?? [] }),
+      (args) => ({ hits: timesOf(args.key) }),
       'hits: their times, oldest first',
     ),
 

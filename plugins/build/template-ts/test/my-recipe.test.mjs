@@ -31,6 +31,8 @@ test('nothing is kept of a quiet key', async () => {
 
 test('wrong arguments are refused', async () => {
   const bench = await Bench.start()
-  const refused = bench.call(await bench.session(), 'hit', { key: 'ann', limit: 0 })
-  await assert.rejects(refused, { code: 'bad-arguments' })
+  const session = await bench.session()
+  for (const args of [{ key: 'ann', limit: 0 }, { key: 'status' }]) {
+    await assert.rejects(bench.call(session, 'hit', args), { code: 'bad-arguments' })
+  }
 })

@@ -91,6 +91,10 @@ try {
 } catch (error) {
   throw describe(error, entry)
 }
+if (host.has_jobs()) {
+  const problem = "top-level code waits for a promise, but a recipe can't be async"
+  throw `${problem}\n    in ${entry} or its imports`
+}
 if (!definition.methods) {
   throw `${entry} needs \`export default recipe({ name, version, methods })\``
 }
@@ -144,9 +148,13 @@ function refuseUnknown(names, fields, given) {
   }
 }
 
+/** Refuses promises. The code after an `await` would never run, and the rest would be committed. */
 function settled(result) {
   if (result instanceof Promise) {
     throw new TypeError("a promise was returned, but a recipe can't be async; use wait(tag)")
+  }
+  if (host.has_jobs()) {
+    throw new TypeError("some code waits for a promise, but a recipe can't be async")
   }
   return result
 }
@@ -155,8 +163,8 @@ function runMethod(method, name, handle) {
   if (!method) throw new Failure('unknown-method', `no method \`${name}\` of this kind`)
 
   const { run, fields } = method
-  const reply = run(fields ? readArguments(fields, handle) : host.bytes(handle))
-  if (!(reply instanceof Wait)) return host.reply(reply === undefined ? {} : settled(reply))
+  const reply = settled(run(fields ? readArguments(fields, handle) : host.bytes(handle)))
+  if (!(reply instanceof Wait)) return host.reply(reply === undefined ? {} : reply)
 
   if (method.kind !== 'waits') throw new TypeError('only a method declared with waits() can wait')
   host.park(reply.tag, reply.deadlineMs, reply.note)

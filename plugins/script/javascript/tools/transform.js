@@ -9,12 +9,15 @@ const MODULE_SYNTAX = /(^|[;}\n])\s*(import|export)[\s{*'"]/
 const REQUIRE = /\brequire\(\s*(['"])([^'"\n]+)\1\s*\)/g
 const NAMESPACE = /^[ \t]*(export[ \t]+)?namespace[ \t]+[\w$.]+\s*\{/m
 
-/** Sucrase would silently drop a namespace with all its values. */
-function refuseNamespace(source) {
-  const found = NAMESPACE.exec(source)
+/** What Sucrase writes for `import()`. */
+const DYNAMIC_IMPORT = /Promise\.resolve\(\)\.then\(\(\) => _interopRequireWildcard\w*\(require\(/
+
+/** Throws an error with the line of the first match. */
+function refuse(pattern, source, message) {
+  const found = pattern.exec(source)
   if (!found) return
 
-  const error = new SyntaxError('a namespace is not supported; use a file, or `declare` it')
+  const error = new SyntaxError(message)
   error.loc = { line: source.slice(0, found.index).split('\n').length }
   throw error
 }
@@ -24,10 +27,20 @@ function toCommonJs(path, source) {
 
   const isTypeScript = TYPESCRIPT.test(path)
   if (!isTypeScript && !MODULE_SYNTAX.test(source)) return source
-  if (isTypeScript) refuseNamespace(source)
+
+  // Sucrase would silently drop a namespace with all its values.
+  if (isTypeScript) {
+    refuse(NAMESPACE, source, 'a namespace is not supported; use a file, or `declare` it')
+  }
 
   const transforms = isTypeScript ? ['typescript', 'imports'] : ['imports']
-  return transform(source, { transforms, disableESTransforms: true }).code
+  const { code } = transform(source, { transforms, disableESTransforms: true })
+
+  // A package may have one in a function that the recipe never calls.
+  if (!path.includes('node_modules/')) {
+    refuse(DYNAMIC_IMPORT, code, "import() is async, which a recipe can't be; import at the top")
+  }
+  return code
 }
 
 globalThis.__quorate.transform = (path, source) => {

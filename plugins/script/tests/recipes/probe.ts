@@ -64,6 +64,10 @@ const mistakes: Record<string, () => unknown> = {
   wait: () => wait('line'),
   large: () => tree.put('large', 2 ** 53), // line: large
   promise: () => Promise.resolve(1),
+  unawaited: () => {
+    tree.put('before', 1)
+    void Promise.resolve().then(() => tree.put('after', 1))
+  },
 }
 
 export default recipe({
