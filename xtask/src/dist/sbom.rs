@@ -1,7 +1,8 @@
 //! The list of everything that is linked into the program (SBOM), as CycloneDX in JSON.
 //!
 //! It has the crates that cargo resolves for this platform, with the checksums of `Cargo.lock`, and
-//! the sources of the interpreters. Not here: crates that only build scripts and tests use, and the libraries of the system.
+//! the sources of the interpreters. Not here: crates that only build scripts and tests use, and the
+//! libraries of the system.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -52,7 +52,7 @@ pub(crate) const MICROPYTHON: Pin = Pin {
 pub(super) const LIBRARIES: [&str; 2] = ["wasi-libc", "libclang-rt-19-dev-wasm32"];
 
 /// Returns a folder with `quickjs`, `micropython`, and the libraries in `usr`.
-pub(super) fn install() -> Result<PathBuf> {
+pub(crate) fn install() -> Result<PathBuf> {
     let home = step::target().join("tools").join(HOME);
     debian::install(&home, "the sources of the interpreters", |root| {
         quickjs(&home.join("crate"), &root.join("quickjs"))?;

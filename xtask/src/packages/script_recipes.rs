@@ -1,7 +1,7 @@
 //! Writes a recipe as a user does who has only Node or only Python: installs the server's package
 //! in a system with nothing else, and types the commands of the manual.
 //!
-//! Not here: what scripts can do, which the tests of `quorate recipe` cover.
+//! Not here: what scripts can do, which `plugins/script/tests` covers.
 
 use std::{
     fs,
@@ -47,7 +47,7 @@ pub(super) const NODE: Machine = Machine {
 };
 
 pub(super) const PYTHON: Machine = Machine {
-    tools: "only-python-1",
+    tools: "only-python-2",
     debian_packages: &["python3", "python3-pip", "python3-pytest"],
     language: "py",
     package: ("quorate_server-", ".whl"),
@@ -65,6 +65,8 @@ impl Machine {
             let installed = base::unpack_with(&home, root, self.debian_packages)?;
             if root.join("usr/bin/node").exists() {
                 install_npm(root)?;
+            } else {
+                list_authorities(root)?;
             }
             Ok(installed)
         })
@@ -112,6 +114,18 @@ fn install_npm(root: &Path) -> Result<()> {
         .args(["install", "--global", "--ignore-scripts", NPM, "--prefix"])
         .arg(root.join("usr"));
     quiet(install).map(drop)
+}
+
+/// Does what the package ca-certificates does when it is installed. pip doesn't start without it.
+fn list_authorities(root: &Path) -> Result<()> {
+    let mut certificates = Vec::new();
+    for entry in fs::read_dir(root.join("usr/share/ca-certificates/mozilla"))? {
+        certificates.extend(fs::read(entry?.path())?);
+    }
+
+    let folder = root.join("etc/ssl/certs");
+    fs::create_dir_all(&folder)?;
+    Ok(fs::write(folder.join("ca-certificates.crt"), certificates)?)
 }
 
 /// Returns a command that runs a line of the shell in the user's home folder.
