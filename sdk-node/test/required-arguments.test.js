@@ -184,6 +184,7 @@ async function values(client) {
   // The request reaches the recipe, whose methods need arguments.
   await assert.rejects(client.call('counter', 'add'), /key/)
   await assert.rejects(client.query('counter', 'get'), /key/)
+  await assert.rejects(client.recipe('counter').add(), /key/)
 }
 
 async function partitions(client) {

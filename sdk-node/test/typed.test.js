@@ -47,7 +47,7 @@ test('errors are those of the recipe', async (t) => {
 
   await assert.rejects(counter.nothing(), { code: 'UnknownMethod' })
   await assert.rejects(counter.add({ key: 'a', more: 1 }), { code: 'BadArguments', message: /`more`/ })
-  await assert.rejects(counter.get({ key: 'typed-missing' }), { code: 'NotFound' })
+  await assert.rejects(counter.delete({ key: 'typed-missing' }), { code: 'NotFound' })
   await assert.rejects(counter.add({ key: 'a' }, { timeout: 1 }), /timeout is not an option/)
   await assert.rejects(client.recipe('typed-nothing').add(), { code: 'UnknownInstance' })
   assert.throws(() => client.recipe(), /instance must be a string/)

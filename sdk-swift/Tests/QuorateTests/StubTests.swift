@@ -10,10 +10,10 @@ import Testing
 
     @Test func aGeneratedClientCallsAndQueries() async throws {
         let client = try await connect()
-        let path = "../../../examples/rate-limiter/rate-limiter.wasm"
-        let file = URL(fileURLWithPath: path, relativeTo: URL(fileURLWithPath: #filePath))
-        let installed = try await client.admin().install(file: file.standardizedFileURL.path)
-        _ = try await client.admin().activate("limiter", component: installed.component)
+        let here = URL(fileURLWithPath: #filePath)
+        let file = URL(fileURLWithPath: "../../../examples/rate-limiter/rate-limiter.wasm", relativeTo: here)
+        let installed = try await client.admin.install(file: file.standardizedFileURL.path)
+        _ = try await client.admin.activate("limiter", component: installed.component)
 
         let limiter = LimiterClient(client)
         #expect(try await limiter.hit(key: "ann", windowMs: 3_600_000, as: Hit.self).left == 9)

@@ -1,5 +1,5 @@
-//! Shadow runs: a replay that goes on with the entries of a running cluster, and doesn't stop at the
-//! first difference.
+//! Shadow runs: a replay that goes on with the entries of a running cluster, and doesn't stop at
+//! the first difference.
 //!
 //! After a difference the states of the two runs differ, too, and later differences could be mere
 //! consequences. So the run with the other component starts again from the cluster's state.

@@ -1,7 +1,7 @@
 //! [`Log`]: the entries of a cluster for `recipe shadow`, from whichever node can send them.
 //!
 //! A node that hangs, or is cut off from the others, closes no connection. So while no entries
-//! arrive, the other nodes are asked whether they have any. Not here: what the entries are used for.
+//! arrive, the other nodes are asked whether they have any. Not here: applying the entries.
 
 use std::{sync::Arc, time::Duration};
 
