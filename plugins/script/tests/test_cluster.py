@@ -21,7 +21,9 @@ HOUR_MS = 3_600_000
 
 
 def activate(server: Server, instance: str, component: Path) -> None:
-    with quorate.sync.connect(server.endpoints, operation_timeout=300) as client:
+    # This fills the cache that the nodes share. On a busy machine, compiling outlasts a request.
+    run(ROOT, "quorate", "recipe", "check", component)
+    with quorate.sync.connect(server.endpoints) as client:
         client.admin.activate(instance, client.admin.install(component).component)
 
 

@@ -60,6 +60,7 @@ def test_only_the_simulator_finds_the_bug(project: Path, language: str) -> None:
 def test_the_recipe_is_installed_and_called_with_its_types(project: Path, server: Server) -> None:
     [commands] = re.findall(r"```\n(quorate recipe install .*?)```", TUTORIAL, re.DOTALL)
     run(project, "quorate", "recipe", "build")
+    run(project, "quorate", "recipe", "check")  # Compiles it for the nodes, without a time limit.
     printed = run(project, "sh", "-ec", commands, QUORATE_ENDPOINTS=server.endpoints)
     assert printed.endswith('{"customer":"ann"}\n')
 

@@ -10,8 +10,7 @@ import Testing
 
     @Test func aGeneratedClientCallsAndQueries() async throws {
         let client = try await connect()
-        let here = URL(fileURLWithPath: #filePath)
-        let file = URL(fileURLWithPath: "../../../examples/rate-limiter/rate-limiter.wasm", relativeTo: here)
+        let file = URL(fileURLWithPath: "../../../examples/rate-limiter/rate-limiter.wasm", relativeTo: URL(fileURLWithPath: #filePath))
         let installed = try await client.admin.install(file: file.standardizedFileURL.path)
         _ = try await client.admin.activate("limiter", component: installed.component)
 
