@@ -4,6 +4,7 @@ import asyncio
 import runpy
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -29,16 +30,19 @@ def activate(server: Server, instance: str, component: Path) -> None:
 
 def assert_nodes_are_equal(server: Server) -> None:
     """Compares the digests of all nodes when they have applied the same entries."""
-    deadline = time.monotonic() + 120
-    while True:
-        command = ["cluster", "status", "--endpoints"]
-        states = [support.quorate(ROOT, *command, node) for node in server.addresses]
-        if len({state["applied_zxid"] for state in states}) == 1:
-            break
-        assert time.monotonic() < deadline, states
+    nodes = [quorate.sync.admin(address) for address in server.addresses]
 
-    assert len({state["node"] for state in states}) == 3
-    assert len({state["digest"] for state in states}) == 1
+    # The leader's ticks keep coming, so the nodes are asked at the same time.
+    deadline = time.monotonic() + 120
+    with ThreadPoolExecutor(max_workers=3) as pool:
+        while True:
+            states = list(pool.map(lambda node: node.status(), nodes))
+            if len({state.applied_zxid for state in states}) == 1:
+                break
+            assert time.monotonic() < deadline, states
+
+    assert len({state.node for state in states}) == 3
+    assert len({state.digest for state in states}) == 1
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ use crate::{StoredSnapshot, codec};
 /// Size of the payload that is read from the log at once, in bytes.
 const RECORD_BATCH_BYTES: usize = 4 << 20;
 
-/// Size of the payload in one [`AppliedEntries`], in bytes, unless it has only one entry. It is small,
-/// because old entries are read from the disk on the caller's thread.
+/// Size of the payload in one [`AppliedEntries`], in bytes, unless it has only one entry. It is
+/// small, because old entries are read from the disk on the caller's thread.
 const FOLLOW_BATCH_BYTES: usize = 256 << 10;
 
 /// How often a recording starts again if the log is purged meanwhile.
