@@ -33,12 +33,13 @@ pub(crate) const EXPORT: &str = "quorate-reset";
 const CLEAR: &str = "quorate-reset-clear";
 const MEMORY: &str = "quorate-reset-memory";
 
-/// Part of the names of compiled components. Raise it when the added code changes.
-pub(crate) const VERSION: u32 = 1;
+/// Part of the names of compiled components. Raise it when the added code changes, or which
+/// components get it.
+pub(crate) const VERSION: u32 = 2;
 
-/// Largest initial memory that is reset, in pages. Overwriting more takes longer than creating an
-/// instance.
-const PAGES_MAX: u64 = 4;
+/// Largest initial memory that is reset, in pages. A recipe in TypeScript needs 6. Overwriting much
+/// more takes longer than creating an instance.
+const PAGES_MAX: u64 = 7;
 const PAGE_BYTES: usize = 64 * 1024;
 
 /// Size of the magic number and the version at the beginning of a module or component.

@@ -101,7 +101,7 @@ fn an_instance_with_other_state_is_not_used_again() {
         guest(r#"(data $d "x")"#, "(i32.const 1)", copy),
         guest(start, "(i32.load (i32.const 5000))", ""),
         guest(taken, "(i32.const 1)", ""),
-        BASIC.replace(r#"(export "memory") 2"#, r#"(export "memory") 5"#),
+        BASIC.replace(r#"(export "memory") 2"#, r#"(export "memory") 8"#),
     ] {
         assert_eq!(compare(&new_host(), &component(&text), repeat), 0);
     }
