@@ -6,7 +6,7 @@
 use anyhow::Result;
 
 use crate::{
-    console, etcd, packages, plugins, sdk,
+    console, etcd, interpreters, packages, plugins, sdk,
     step::Missing,
     strace, tools,
     verify::{self, PLAIN, REMAINING},
@@ -39,7 +39,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Installs the tools of all steps, as far as this machine can have them.
 pub(crate) fn tools() -> Result<()> {
-    let installers: [fn() -> Result<()>; 12] = [
+    let installers: [fn() -> Result<()>; 13] = [
         || tools::install_nextest().map(drop),
         || tools::install_deny().map(drop),
         sdk::python::install_tools,
@@ -47,6 +47,7 @@ pub(crate) fn tools() -> Result<()> {
         || sdk::display::install_tools().map(drop),
         sdk::swift::install_tools,
         plugins::install,
+        || interpreters::sources::install().map(drop),
         strace::install,
         zookeeper::install,
         console::install_tools,
