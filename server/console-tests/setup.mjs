@@ -28,9 +28,10 @@ const QUIET = [
 /**
  * Starts a cluster with the standard recipes.
  * @param {number} nodes
+ * @param {string[]} more Further arguments of `quorate dev`.
  */
-export async function startCluster(nodes) {
-  const args = ['dev', '--output', 'json', '--random-ports', '--commands', '--nodes', String(nodes)]
+export async function startCluster(nodes, ...more) {
+  const args = ['dev', '--output', 'json', '--random-ports', '--commands', '--nodes', String(nodes), ...more]
   const server = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] })
   const ended = new Promise((resolve) => server.once('close', resolve))
   const line = await new Promise((resolve, reject) => {
@@ -54,12 +55,13 @@ export async function startCluster(nodes) {
     server.stdin.end()
     await ended
   }
+  const kill = (/** @type {number | string} */ node) => server.stdin.write(`kill ${node}\n`)
   const killLeader = async () => {
     const { leader } = JSON.parse(await run('cluster', 'status', '--output', 'json'))
-    server.stdin.write(`kill ${leader}\n`)
+    kill(leader)
   }
   const urls = http.map((/** @type {string} */ address) => `http://${address}`)
-  return { url: urls[0], urls, endpoints, data, run, begin, killLeader, stop }
+  return { url: urls[0], urls, endpoints, data, run, begin, kill, killLeader, stop }
 }
 
 /** Starts Chromium with an empty profile. */

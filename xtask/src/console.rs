@@ -1,5 +1,5 @@
 //! The web console and `quorate/web` in a real browser:
-//! `server/console-tests`, with Debian's Chromium.
+//! `server/console-tests`, with Debian's Chromium and nginx.
 //!
 //! Chromium and all that it needs are unpacked into `target/tools` and run with `chroot`, so that
 //! nothing is installed on the machine. Playwright drives it; its version is fixed in
@@ -25,6 +25,13 @@ use crate::{
 /// Raise the number when the packages or the script change, so that they are installed again.
 const CHROMIUM: &str = "chromium-1";
 
+/// Like [`CHROMIUM`], for the proxy.
+const NGINX: &str = "nginx-1";
+
+/// The files with tests that the step `console` runs.
+const TESTS: &[&str] =
+    &["console.test.mjs", "console-actions.test.mjs", "console-texts.test.mjs", "web.test.mjs"];
+
 /// Without fonts there would be no text.
 const PACKAGES: &[&str] = &["chromium", "fonts-dejavu-core"];
 
@@ -46,10 +53,11 @@ fn packages() -> PathBuf {
     step::target().join("tools").join("console-1")
 }
 
-/// Installs Playwright and Chromium into `target/tools`, unless they are there.
+/// Installs Playwright, Chromium and nginx into `target/tools`, unless they are there.
 pub(crate) fn install_tools() -> Result<()> {
     install_packages()?;
-    install_chromium().map(drop)
+    install_chromium()?;
+    install_nginx().map(drop)
 }
 
 fn install_packages() -> Result<()> {
@@ -75,6 +83,22 @@ fn install_chromium() -> Result<PathBuf> {
     Ok(script)
 }
 
+/// Returns the program that starts nginx.
+fn install_nginx() -> Result<PathBuf> {
+    let home = step::target().join("tools").join(NGINX);
+    if !debian::is_installed(&home) && !step::has("apt-get") {
+        step::require(step::has("nginx"), "nginx is missing, and installing it needs apt")?;
+        return Ok("nginx".into());
+    }
+
+    let unpack = |root: &Path| debian::unpack_with_dependencies(&home, root, &["nginx"]);
+    let root = debian::install(&home, "nginx", unpack)?;
+    let libraries = root.join("usr/lib").join(format!("{}-linux-gnu", std::env::consts::ARCH));
+    let script = home.join("start.sh");
+    debian::script(&root, &script, &libraries.display().to_string(), "nginx", "sbin/nginx", "")?;
+    Ok(script)
+}
+
 /// Returns the full path of a program on the search path, because Playwright needs it.
 fn full_path(program: &Path) -> Result<PathBuf> {
     if program.is_absolute() {
@@ -89,7 +113,8 @@ fn full_path(program: &Path) -> Result<PathBuf> {
 
 /// Runs the linter and the type checker on the page and its tests, then the tests in Chromium.
 pub(crate) fn verify(report: &mut Report) -> Result<()> {
-    let tests = tests(&["console.test.mjs", "web.test.mjs"])?;
+    let mut tests = tests(TESTS)?;
+    tests.env("QUORATE_NGINX", install_nginx()?);
     node::lint(&package(), &[".", "../node/src/http/console/page"])?;
     run_tests("console", tests, report)
 }

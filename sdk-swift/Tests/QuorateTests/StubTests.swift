@@ -10,9 +10,10 @@ import Testing
 
     @Test func aGeneratedClientCallsAndQueries() async throws {
         let client = try await connect()
-        let file = URL(fileURLWithPath: "../../../examples/rate-limiter/rate-limiter.wasm", relativeTo: URL(fileURLWithPath: #filePath))
-        let installed = try await client.admin.install(file: file.standardizedFileURL.path)
-        _ = try await client.admin.activate("limiter", component: installed.component)
+        let path = "../../../examples/rate-limiter/rate-limiter.wasm"
+        let file = URL(fileURLWithPath: path, relativeTo: URL(fileURLWithPath: #filePath))
+        let installed = try await client.admin().install(file: file.standardizedFileURL.path)
+        _ = try await client.admin().activate("limiter", component: installed.component)
 
         let limiter = LimiterClient(client)
         #expect(try await limiter.hit(key: "ann", windowMs: 3_600_000, as: Hit.self).left == 9)

@@ -5,7 +5,9 @@
 
 use std::process::ExitCode;
 
-use quorate_common::{config::ConfigError, error::OfflineError, printable};
+use quorate_common::{
+    config::ConfigError, error::OfflineError, flags::history::HistoryError, printable,
+};
 use quorate_model::Code;
 
 use crate::output::Format;
@@ -174,6 +176,17 @@ impl From<std::io::Error> for Failure {
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         Self::usage(error.to_string())
+    }
+}
+
+impl From<HistoryError> for Failure {
+    fn from(error: HistoryError) -> Self {
+        match error {
+            HistoryError::Cluster(error) => error.into(),
+            HistoryError::NoVersion(text) => Self::new(Exit::NotFound, text),
+            HistoryError::NoParent(text) => Self::new(Exit::Denied, text),
+            HistoryError::Invalid(text) => Self::failed(text),
+        }
     }
 }
 

@@ -3,10 +3,10 @@
 //! | to | read |
 //! |---|---|
 //! | see the commands and their arguments | `arguments.rs` |
-//! | read and write a set with its history | `history.rs` |
+//! | read and write a set with its history | `server/common/src/flags/history.rs` |
 //! | publish a document | `publish.rs`, `identity.rs` |
-//! | compare two versions | `difference.rs` |
-//! | check a document against the set's JSON Schema | `schema.rs` |
+//! | compare two versions | `server/common/src/flags/difference.rs` |
+//! | check a document against the set's JSON Schema | `server/common/src/flags/schema.rs` |
 //! | read a file in YAML | `yaml.rs` |
 //! | evaluate a flag | `evaluate.rs` |
 //!
@@ -25,7 +25,15 @@ use quorate_client::{
     Client,
     model::{Code, access::Permission},
 };
-use quorate_common::{printable, tls::date};
+use quorate_common::{
+    flags::{
+        difference::{self, differences},
+        history::{self, Record, Set, State},
+        schema,
+    },
+    printable,
+    tls::date,
+};
 use quorate_flags::{FLAGS_ROOT, MAX_BYTES, Problem};
 use serde_json::{Value, json};
 
@@ -36,17 +44,12 @@ use crate::{
 };
 
 mod arguments;
-mod difference;
 mod evaluate;
-mod history;
 mod identity;
 mod publish;
-pub(crate) mod schema;
 mod yaml;
 
 pub use arguments::Commands;
-use difference::differences;
-use history::{Record, Set, State};
 use identity::explained;
 use publish::{Source, publish};
 use yaml::Definitions;
@@ -226,7 +229,8 @@ async fn names(client: &Client) -> Outcome<Vec<String>> {
 
 /// Reads a set that has a document or a history.
 async fn known_state(globals: &Globals, set: &Set) -> Outcome<State> {
-    let state = explained(globals, set, &[Permission::Read], set.state().await).await?;
+    let state =
+        explained(globals, set, &[Permission::Read], set.state().await.map_err(Into::into)).await?;
     if state.exists() { Ok(state) } else { Err(unknown_set(set).await) }
 }
 
@@ -275,7 +279,7 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
     let state = known_state(globals, &set).await?;
 
     let version_or_file = async |text: &str| match text.parse() {
-        Ok(number) => set.document(&state.versions, number).await,
+        Ok(number) => Ok(set.document(&state.versions, number).await?),
         Err(_) => read_document(text),
     };
     let now = || state.document.as_ref().and_then(|node| node.data.clone()).unwrap_or_default();

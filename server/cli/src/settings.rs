@@ -9,12 +9,12 @@ use quorate_client::{
     settings::{Edit, UserSettings, Values, protocol::SCHEMA_MAX_BYTES},
     text_file,
 };
+use quorate_common::flags::schema;
 use serde_json::{Value, json};
 
 use crate::{
     Globals, connect,
     exit::{Exit, Failure, Outcome},
-    flags::schema,
 };
 
 /// The settings of one user.

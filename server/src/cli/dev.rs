@@ -11,6 +11,7 @@
 //! Not here: behaviour that differs from other nodes. The server has no development mode; temporary
 //! nodes only preallocate smaller files.
 
+mod demo;
 mod layout;
 
 use std::{
@@ -86,6 +87,9 @@ pub struct Args {
     /// quit.
     #[arg(long)]
     commands: bool,
+    /// Add example data and run a few workers, so that the web console has something to show.
+    #[arg(long)]
+    demo: bool,
 }
 
 /// One node and its process.
@@ -179,6 +183,21 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
         }
     };
 
+    let target = dev.endpoints().join(",");
+    if args.demo
+        && let Err(failure) = demo::add_data(&target).await
+    {
+        dev.stop_all(&mut stop, &mut exits, true).await;
+        return Err(failure);
+    }
+    let workers = async {
+        if args.demo {
+            demo::run_workers(globals, &target).await;
+        }
+        std::future::pending::<()>().await;
+    };
+    let mut workers = Box::pin(workers);
+
     dev.announce(globals, started.elapsed())?;
     // In the background, as with `quorate dev &`, the shell would stop this process when it reads
     // from the terminal.
@@ -193,6 +212,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     loop {
         tokio::select! {
             () = stop.wait() => break,
+            () = &mut workers => {}
             Some((id, pid, status)) = exits.recv() => dev.handle_exit(globals, id, pid, &status),
             line = next_line(&mut lines) => match line {
                 None => break,
@@ -208,6 +228,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
         }
     }
 
+    drop(workers);
     globals.output().remark("Draining; Ctrl-C again stops it at once.");
     dev.stop_all(&mut stop, &mut exits, false).await;
     Ok(())

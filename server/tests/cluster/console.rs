@@ -148,6 +148,10 @@ async fn reads_need_their_grants(address: &str, operator: &Admin) -> Result<()> 
             "call:/quorate/recipes/lock",
         ),
         ("/v1/partitions", "read:/", "call:/quorate/recipes/assignment"),
+        ("/v1/flags", "read:/elsewhere", "read:/flags"),
+        ("/v1/access", "sessions", "access"),
+        ("/v1/access/test?identity=ip:10.0.0.1&grant=read:/app", "sessions", "access"),
+        ("/v1/audit", "sessions", "access"),
     ];
 
     for (at, (path, wrong, right)) in reads.into_iter().enumerate() {
@@ -313,6 +317,41 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_flag_set_is_changed_only_with_its_checks_and_its_history() -> Result<()> {
+    let cluster = LocalCluster::start(1).await?;
+    let address = serve(&cluster).await?;
+    let flags = |default: &str| {
+        let variants = json!({"on": true, "off": false});
+        let flag = json!({"state": "ENABLED", "variants": variants, "defaultVariant": default});
+        json!({"flags": {"beta": flag}}).to_string()
+    };
+    let set = |path: &str, data: String| json!({"path": path, "data": data, "encoding": "utf8"});
+
+    let first = json!({"set": "app", "document": flags("off"), "message": "begin"});
+    let published = change(&address, "/v1/flag-set/publish", None, &first).await?;
+    ensure!(published.json()["version"] == 1, "{published:?}");
+    let again = change(&address, "/v1/flag-set/publish", None, &first).await?;
+    ensure!(again.status == 409, "the set exists now: {again:?}");
+
+    let refused = [
+        ("/v1/set", set("/flags/app", flags("onn")), "no variant \"onn\""),
+        ("/v1/set", set("/flags/.history/app", String::new()), "the screen Flags"),
+        ("/v1/create", json!({"path": "/flags/other", "data": ""}), "the screen Flags"),
+        ("/v1/delete", json!({"path": "/flags/app"}), "the screen Flags"),
+    ];
+    for (route, body, reason) in refused {
+        let answer = change(&address, route, None, &body).await?;
+        ensure!(answer.status == 400 && answer.detail().contains(reason), "{body}: {answer:?}");
+    }
+
+    let valid = change(&address, "/v1/set", None, &set("/flags/app", flags("on"))).await?;
+    ensure!(valid.status == 200, "{valid:?}");
+    let stored = get(&address, "/v1/flags/app", None).await?.json();
+    ensure!(stored["version"] == 2 && stored["document"] == flags("on"), "{stored}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_page_is_protected_and_browsers_are_led_to_it() -> Result<()> {
     let cluster = LocalCluster::start(1).await?;
     let address = serve(&cluster).await?;
@@ -333,7 +372,7 @@ async fn the_page_is_protected_and_browsers_are_led_to_it() -> Result<()> {
 
     let browser = send(&address, "GET /", &[("accept", "text/html,*/*;q=0.8")], "").await?;
     ensure!(
-        browser.status == 303 && browser.head.contains("location: /console/cluster"),
+        browser.status == 303 && browser.head.contains("location: console/overview"),
         "{browser:?}"
     );
     let program = get(&address, "/", None).await?;

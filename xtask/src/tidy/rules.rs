@@ -175,7 +175,13 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "quorate-common",
         // From the client: its JSON formats, and the texts of TLS errors.
-        internal: &["quorate-client", "quorate-model", "quorate-proto", "quorate-seam"],
+        internal: &[
+            "quorate-client",
+            "quorate-flags",
+            "quorate-model",
+            "quorate-proto",
+            "quorate-seam",
+        ],
         external: None,
         never: NO_NODE,
     },

@@ -314,7 +314,13 @@ impl State {
 
     /// Paths of a session's ephemerals, sorted.
     pub fn ephemeral_paths(&self, session: SessionId) -> Vec<String> {
-        self.tree.ephemerals(session).into_iter().flatten().map(|path| path.to_string()).collect()
+        self.first_ephemeral_paths(session, usize::MAX)
+    }
+
+    /// Paths of a session's first ephemerals, sorted.
+    pub fn first_ephemeral_paths(&self, session: SessionId, limit: usize) -> Vec<String> {
+        let paths = self.tree.ephemerals(session).into_iter().flatten();
+        paths.take(limit).map(|path| path.to_string()).collect()
     }
 
     /// Sizes, in O(1).

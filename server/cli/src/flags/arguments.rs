@@ -3,10 +3,8 @@
 //! Not here: what they do (`flags.rs`).
 
 use clap::{Args, Subcommand};
+use quorate_common::flags::{KEPT_DEFAULT, MESSAGE_MAX_BYTES};
 use quorate_flags::{SET_NAME_RULE, is_set_name};
-
-/// The greatest length of a message, in bytes. All messages are read with the history.
-const MESSAGE_MAX_BYTES: usize = 1_000;
 
 /// Commands of `flags`.
 #[derive(Clone, Debug, Subcommand)]
@@ -130,7 +128,7 @@ pub struct Entry {
     #[arg(
         long,
         value_name = "N",
-        default_value_t = 100,
+        default_value_t = KEPT_DEFAULT,
         value_parser = clap::value_parser!(u32).range(1..=1_000)
     )]
     pub(super) keep: u32,

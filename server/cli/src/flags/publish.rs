@@ -195,7 +195,9 @@ pub(super) async fn schema(
         None => remove.then_some(None),
     }) else {
         let set = Set { client: connect::reader(globals).await?, name };
-        let state = explained(globals, &set, &[Permission::Read], set.state().await).await?;
+        let state =
+            explained(globals, &set, &[Permission::Read], set.state().await.map_err(Into::into))
+                .await?;
         let stored = state.schema.ok_or_else(|| no_schema(&set.name))?;
         return print_document(output, stored.bytes());
     };

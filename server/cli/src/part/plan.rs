@@ -6,13 +6,16 @@
 //! the moves themselves.
 
 use quorate_client::recipes::assignment::{
-    Assignment, TableState,
+    TableState,
     planner::{
-        self, Change, Cost, NOBODY, Plan, Reason, Standing,
-        layout::{Maintenance, Seat, free_number},
+        self, Change, Plan,
+        layout::{Maintenance, free_number},
     },
 };
-use quorate_common::json::partitions;
+use quorate_common::{
+    json::partitions,
+    plans::{self, COSTS},
+};
 use serde_json::{Value, json};
 
 use super::{Target, member::MemberSettings, not_found, show_rows};
@@ -57,8 +60,11 @@ pub(super) async fn plan(globals: &Globals, args: PlanArgs) -> Outcome {
         let mut state = assignment.read_for_planning().await?;
         apply_assumptions(&mut state, &drain, &without, &add)?;
         let plan = planner::plan(&state.snapshot.problem());
-        let proposed =
-            if apply { Some(propose(&assignment, &state, &plan, &drain).await?) } else { None };
+        let proposed = if apply {
+            Some(plans::propose(&assignment, &state, &plan, &drain).await?)
+        } else {
+            None
+        };
         Ok((state, plan, proposed))
     };
 
@@ -95,9 +101,7 @@ pub(super) fn apply_assumptions(
 
     for id in drain {
         let number = find(state, id)?;
-        let mut seat = Seat::read(&state.snapshot.roster, number);
-        seat.standing = Some(Standing::Drained);
-        seat.write(&mut state.snapshot.roster, number);
+        plans::assume_drained(state, number);
     }
 
     for id in without {
@@ -121,102 +125,21 @@ pub(super) fn apply_assumptions(
     Ok(())
 }
 
-/// Proposes a plan, and returns how many changes were applied, outdated and refused.
-async fn propose(
-    assignment: &Assignment,
-    state: &TableState,
-    plan: &Plan,
-    drained: &[String],
-) -> Outcome<Value> {
-    let cause = match drained {
-        [] => "an operator applied a plan".to_owned(),
-        drained => format!("an operator applied a plan that drains {}", drained.join(", ")),
-    };
-
-    let mut applied = 0;
-    let mut outdated = 0;
-    let mut refused = serde_json::Map::new();
-    for proposal in state.snapshot.proposals(assignment.group(), &cause, plan) {
-        let done = assignment.propose(&proposal).await?;
-        applied += done["applied"].as_u64().unwrap_or_default();
-        outdated += done["outdated"].as_u64().unwrap_or_default();
-        for (rule, count) in done["refused"].as_object().into_iter().flatten() {
-            let known = refused.get(rule).and_then(Value::as_u64).unwrap_or_default();
-            refused.insert(rule.clone(), (known + count.as_u64().unwrap_or_default()).into());
-        }
-    }
-
-    Ok(json!({"applied": applied, "outdated": outdated, "refused": refused}))
-}
-
-/// Returns why a partition changes: a name for programs, a short text for people.
-fn reason(output: Output, reason: Reason) -> String {
-    let (name, text) = match reason {
-        Reason::Unassigned => ("unassigned", "a replica has no member"),
-        Reason::Drained => ("drained", "a member is drained"),
-        Reason::Rule(rule) => (rule.name(), "a rule is not kept"),
-        Reason::Balance => ("balance", "others have less"),
-        Reason::Leaders => ("leaders", "others lead less"),
-    };
-    match reason {
-        _ if output.is_json() => name.into(),
-        Reason::Rule(_) => format!("{text}: {name}"),
-        _ => text.into(),
-    }
-}
-
-fn ids(state: &TableState, numbers: &[u16]) -> Vec<String> {
-    let known = |number: &u16| {
-        if state.members.contains_key(number) { state.id_of(*number) } else { "(lost)".into() }
-    };
-    numbers.iter().filter(|number| **number != NOBODY).map(known).collect()
-}
-
-fn change_row(output: Output, state: &TableState, change: &Change) -> Value {
-    let stored = state.snapshot.resources.iter().find(|stored| stored.id == change.resource);
-    let before = stored.map(|stored| ids(state, stored.entry(change.partition).targets()));
-    json!({
-        "resource": state.name_of(change.resource),
-        "partition": change.partition,
-        "from": before,
-        "to": ids(state, &change.owners),
-        "reason": reason(output, change.reason),
-    })
-}
-
-/// A part of a cost: its name, what it means, and its value.
-type CostPart = (&'static str, &'static str, fn(&Cost) -> u32);
-
-const COSTS: [CostPart; 5] = [
-    ("unassigned", "replicas without a member", |cost| cost.unassigned),
-    ("moves", "replicas that move", |cost| cost.moves),
-    ("leader_moves", "leaders that change without a move", |cost| cost.leader_moves),
-    ("imbalance", "load of the most loaded member, in % of its fair share", |cost| cost.imbalance),
-    ("leader_imbalance", "the same of partitions that are led", |cost| cost.leader_imbalance),
-];
-
 fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>) -> Outcome {
-    let moves: Vec<Value> =
-        plan.changes.iter().map(|change| change_row(output, state, change)).collect();
+    if output.is_json() {
+        let mut json = plans::to_json(state, plan);
+        json["proposed"] = proposed.into();
+        return output.show(&json);
+    }
+
+    let row = |change: &Change| {
+        let mut row = plans::change(state, change);
+        row["reason"] = plans::reason_text(change.reason).into();
+        row
+    };
+    let moves: Vec<Value> = plan.changes.iter().map(row).collect();
     let problems: Vec<Value> =
         plan.violations.iter().map(|violation| partitions::violation(state, violation)).collect();
-
-    if output.is_json() {
-        let cost = |cost: &Cost| -> Value {
-            COSTS
-                .iter()
-                .map(|(name, _, number)| ((*name).to_owned(), Value::from(number(cost))))
-                .collect()
-        };
-        return output.show(&json!({
-            "moves": moves,
-            "before": cost(&plan.before),
-            "after": cost(&plan.after),
-            "problems": problems,
-            "more": plan.more,
-            "proposed": proposed,
-        }));
-    }
 
     if moves.is_empty() {
         output.line("Nothing moves.")?;

@@ -295,7 +295,7 @@ async fn index(State(service): State<HttpService>, headers: HeaderMap) -> Respon
     let accepted =
         headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
     if service.context.options().console && accepted.contains("text/html") {
-        return Redirect::to("/console/cluster").into_response();
+        return Redirect::to("console/overview").into_response();
     }
     let state = match health::status::status(&service.context).await {
         Ok(status) if status.healthy => format!("in service, node {} leads", status.leader),
@@ -463,7 +463,11 @@ fn http_status(code: Code) -> StatusCode {
         | Code::UnknownSession => StatusCode::NOT_FOUND,
         Code::NoAuth | Code::AuthFailed => StatusCode::FORBIDDEN,
         Code::BadArguments | Code::TooLarge | Code::RecipeFailed => StatusCode::BAD_REQUEST,
-        Code::BadVersion | Code::Conflict | Code::StaleFence => StatusCode::CONFLICT,
+        Code::BadVersion
+        | Code::Conflict
+        | Code::StaleFence
+        | Code::NodeExists
+        | Code::NotEmpty => StatusCode::CONFLICT,
         Code::NoLeader
         | Code::Closing
         | Code::Overloaded

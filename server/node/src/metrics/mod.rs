@@ -111,7 +111,7 @@ pub fn open_files() -> Option<(u64, u64)> {
 }
 
 /// CPU time of this process in seconds; `None` if the system doesn't report it.
-fn cpu_seconds() -> Option<f64> {
+pub(crate) fn cpu_seconds() -> Option<f64> {
     let text = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The second field is the program's name and can contain spaces; it ends with the last
     // parenthesis.

@@ -37,6 +37,7 @@ use crate::{
         engine,
         plan_failures::PlanFailures,
         planning::{self, Planner},
+        usage::Usage,
     },
     replication::{
         leader,
@@ -98,6 +99,8 @@ pub struct Active {
     pub alarms: Mutex<Vec<String>>,
     /// The groups for which this node, as the leader, can't make a plan.
     pub plan_failures: PlanFailures,
+    /// The runs, the fuel and the failures of each instance.
+    pub usage: Arc<Usage>,
     /// Digests of the points that this node has passed (rules.md 26).
     pub points: Arc<Points>,
     /// Whether this node's disk is low (rules.md 4).
@@ -147,6 +150,13 @@ struct Channels {
     to_wake: mpsc::UnboundedReceiver<Vec<Arc<Connection>>>,
 }
 
+/// Returns the error for a thread that the system has refused.
+fn no_thread(purpose: &str) -> impl FnOnce(std::io::Error) -> StartError {
+    move |error| {
+        StartError::Unusable(format!("the thread for {purpose} cannot be started: {error}"))
+    }
+}
+
 impl NodeContext {
     /// Opens log and state and starts the subsystems, in the order in which a write passes them.
     pub(super) async fn activate(
@@ -177,19 +187,17 @@ impl NodeContext {
 
         // Steps 6 to 8: log, replication, apply.
         let recipes = self.start_engine()?;
+        let usage = Arc::new(Usage::new(recipes.clone()));
         // Boxed, so that callers need no higher `recursion_limit` for its deeply nested type.
-        let handle = Box::pin(self.open_consensus(&identity, delivery, recipes.clone())).await?;
+        let handle = Box::pin(self.open_consensus(&identity, delivery, usage.clone())).await?;
 
         let contact = Arc::new(Contact::new(self.seams.clock.clone()));
         let reader =
             Reader::new(node, handle.clone(), registry.proposer().clone(), contact.clone());
-        let queries = Queries::spawn(&self.seams.lanes, recipes.clone()).map_err(|error| {
-            StartError::Unusable(format!("the query thread cannot be started: {error}"))
-        })?;
+        let lanes = &self.seams.lanes;
+        let queries = Queries::spawn(lanes, recipes.clone()).map_err(no_thread("queries"))?;
         let (reads, read_queues) = Reads::new(reader.clone(), queries);
-        let planner = Planner::spawn(&self.seams.lanes, recipes).map_err(|error| {
-            StartError::Unusable(format!("the planner's thread cannot be started: {error}"))
-        })?;
+        let planner = Planner::spawn(lanes, recipes).map_err(no_thread("the planner"))?;
         let lease = Duration::from_millis(self.options.timing.election_max_ms);
         let relay = Arc::new(Relay::new(
             node,
@@ -235,6 +243,7 @@ impl NodeContext {
             flags,
             alarms: Mutex::default(),
             plan_failures: PlanFailures::default(),
+            usage,
             points,
             disk_low: AtomicBool::new(false),
             neighbours: Mutex::default(),

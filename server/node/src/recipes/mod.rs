@@ -12,6 +12,7 @@ pub mod planning;
 pub mod recording;
 pub mod signature;
 pub mod standard;
+pub mod usage;
 
 use quorate_tree::{View, recipe::InstanceInfo};
 

@@ -129,7 +129,7 @@ mod tests {
     }
 
     fn args(nodes: Option<u16>, random_ports: bool) -> Args {
-        Args { nodes, data: None, random_ports, commands: false }
+        Args { nodes, data: None, random_ports, commands: false, demo: false }
     }
 
     #[test]

@@ -6,6 +6,7 @@ pub mod credentials;
 mod debug;
 pub mod guard;
 pub(crate) mod host_check;
+pub(crate) mod in_process;
 pub mod issuers;
 mod log_stream;
 mod namespaces;

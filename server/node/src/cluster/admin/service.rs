@@ -311,6 +311,21 @@ pub async fn sessions(
     Ok(reply)
 }
 
+/// Returns up to `limit` ephemeral znodes of each session, in the order of the sessions.
+///
+/// Errors: this node closes.
+pub(crate) async fn ephemerals(
+    active: &Active,
+    sessions: Vec<SessionId>,
+    limit: usize,
+) -> Result<Vec<Vec<String>>, RequestError> {
+    let listed = read_state(&active.handle, move |state| {
+        let paths = |session| state.first_ephemeral_paths(session, limit);
+        sessions.into_iter().map(paths).collect()
+    });
+    Ok(listed.await.ok_or(Code::Closing)?)
+}
+
 /// Ends a session, and returns the zxid of the state without it.
 ///
 /// Errors: `UnknownSession`; `NoLeader` after ten seconds.

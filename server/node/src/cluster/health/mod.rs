@@ -3,6 +3,7 @@
 
 pub mod digests;
 pub(crate) mod disk;
+pub(crate) mod history;
 mod instance_log;
 pub(crate) mod memory;
 pub mod numbers;

@@ -98,5 +98,8 @@ pub(super) async fn changes(
         .chain(watch.map(event_of))
         .take_until(closing)
         .map(Ok::<_, Infallible>);
-    Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
+    // Without this header, nginx would keep events back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    Ok((unbuffered, Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)))
+        .into_response())
 }

@@ -9,17 +9,20 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use axum::http::HeaderMap;
 use futures::{FutureExt, future::BoxFuture};
 use quorate_client::{
-    Client, Error,
+    Builder, Client,
+    admin::Admin,
     transport::{Connect, Io},
 };
 use quorate_common::auth::Caller;
+use quorate_model::namespace;
 use tokio::io::duplex;
 
-use super::{Refused, Visitor};
+use super::{Refused, Visitor, bad_request};
 use crate::{
-    cluster::admin::access::credentials,
+    cluster::admin::{access::credentials, in_process},
     node::NodeContext,
     protocol::native::{Native, plain},
 };
@@ -46,33 +49,67 @@ impl Connect for InProcess {
     }
 }
 
+/// Connects to the services for administration.
+struct Administration {
+    context: Arc<NodeContext>,
+    caller: Caller,
+    headers: HeaderMap,
+}
+
+impl Connect for Administration {
+    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Io>>> {
+        let near = in_process::connect(self.context.clone(), self.caller.clone(), &self.headers);
+        std::future::ready(Ok(Box::new(near) as Box<dyn Io>)).boxed()
+    }
+}
+
+/// Returns a client for grants, roles, tokens and the audit log.
+pub(super) fn admin(context: &Arc<NodeContext>, visitor: &Visitor) -> Result<Admin, Refused> {
+    let Visitor { caller, headers } = visitor;
+    let connector = Administration {
+        context: context.clone(),
+        caller: caller.clone(),
+        headers: headers.clone(),
+    };
+    Ok(Admin::with_connector(HERE, Arc::new(connector))?.timeout(DEADLINE))
+}
+
 /// Returns a client without a session, for reads and watches.
 ///
 /// Errors: `AuthFailed` for credentials that aren't valid; this node belongs to no cluster, or has
 /// too many connections.
 pub(super) async fn reader(context: &NodeContext, visitor: &Visitor) -> Result<Client, Refused> {
-    connect(context, visitor, true).await
+    reader_in(context, visitor, None).await
 }
 
-/// Makes a change with a session of its own.
-///
-/// Errors: as [`reader`], and those of the change.
-pub(super) async fn change<T, F: Future<Output = Result<T, Error>> + Send>(
+/// As [`reader`], in an isolated namespace if one is named.
+pub(super) async fn reader_in(
     context: &NodeContext,
     visitor: &Visitor,
-    change: impl FnOnce(Client) -> F + Send,
-) -> Result<T, Refused> {
-    let client = connect(context, visitor, false).await?;
-    let done = change(client.clone()).await;
-    client.close().await;
-    Ok(done?)
-}
-
-async fn connect(
-    context: &NodeContext,
-    visitor: &Visitor,
-    reads_only: bool,
+    namespace: Option<&str>,
 ) -> Result<Client, Refused> {
+    Ok(builder(context, visitor)?.sessionless().connect(&target(namespace)?).await?)
+}
+
+/// Returns a client with a session of its own, which the caller closes.
+///
+/// Errors: as [`reader`].
+pub(super) async fn writer_in(
+    context: &NodeContext,
+    visitor: &Visitor,
+    namespace: Option<&str>,
+) -> Result<Client, Refused> {
+    Ok(builder(context, visitor)?.connect(&target(namespace)?).await?)
+}
+
+fn target(namespace: Option<&str>) -> Result<String, Refused> {
+    let Some(name) = namespace else { return Ok(HERE.into()) };
+    // Unchecked, the name could add other parameters to the connection string, such as files.
+    namespace::check_name(name).map_err(bad_request)?;
+    Ok(format!("{HERE}?namespace={name}"))
+}
+
+fn builder(context: &NodeContext, visitor: &Visitor) -> Result<Builder, Refused> {
     let active = context.require_active()?;
     let connector = InProcess { native: active.native.clone(), caller: visitor.caller.clone() };
     let mut builder =
@@ -80,8 +117,5 @@ async fn connect(
     for (scheme, secret) in credentials(&visitor.headers)? {
         builder = builder.credential(scheme, secret);
     }
-    if reads_only {
-        builder = builder.sessionless();
-    }
-    Ok(builder.connect(HERE).await?)
+    Ok(builder)
 }

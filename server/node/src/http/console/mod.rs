@@ -10,9 +10,9 @@
 //! | file | what it has |
 //! |---|---|
 //! | `page.rs`, `page/` | the page: HTML, CSS and ES modules, embedded in the binary |
-//! | `reads.rs`, `recipes.rs`, `partitions.rs` | reads |
+//! | `writes.rs` | how changes are received, and protected from other web pages |
 //! | `changes.rs` | changes of znodes as server-sent events |
-//! | `writes.rs` | what users can change, and how it is protected from other web pages |
+//! | all others | the reads and changes for one subject, such as `queues.rs` |
 //!
 //! Not here: the check of the Host header (`http/mod.rs`), which applies to all of these.
 
@@ -32,15 +32,26 @@ use quorate_model::Code;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-use crate::{http::refuse, node::NodeContext};
+use crate::{
+    cluster::health::history::{self, History},
+    http::refuse,
+    node::NodeContext,
+};
 
+mod access;
 mod changes;
+mod charts;
 mod client;
+mod flags;
+mod locks;
 mod page;
 mod partitions;
-mod reads;
+mod plans;
+mod queues;
 mod recipes;
+mod sessions;
 mod writes;
+mod znodes;
 
 /// What the page may load: its own files. `require-trusted-types-for` makes the browser refuse HTML
 /// from text.
@@ -51,6 +62,12 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
 /// Number of bytes of the secret that changes have to repeat.
 const CSRF_BYTES: usize = 16;
 
+/// Number of plans and checks that are computed at the same time. Others wait.
+const COMPUTATIONS_MAX: usize = 2;
+
+/// Has a token if `Authorization` is taken by a proxy that asks for a password.
+const TOKEN_HEADER: &str = "x-quorate-token";
+
 /// The state of the routes.
 #[derive(Clone)]
 struct Console {
@@ -59,6 +76,23 @@ struct Console {
     csrf: Arc<str>,
     /// Bounds the memory for changes that are on their way.
     writes: Arc<Semaphore>,
+    /// Bounds the threads for plans and checks.
+    computations: Arc<Semaphore>,
+    history: Arc<History>,
+}
+
+impl Console {
+    /// Runs work that can take long on another thread, because the network's thread serves other
+    /// clients.
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        // The work keeps the permit, because it continues if the visitor stops waiting.
+        let permit = self.computations.clone().acquire_owned().await;
+        let with_permit = move || {
+            let _permit = permit;
+            work()
+        };
+        self.context.seams().lanes.blocking(with_permit).await
+    }
 }
 
 /// Returns the routes, for a router of any state. Without `listen.console`, there are only the
@@ -68,15 +102,31 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>
     context.seams().random.fill(&mut secret);
     let csrf = hex::encode(secret);
 
-    let has_page = context.options().console;
-    let console =
-        Console { context, csrf: csrf.into(), writes: Arc::new(Semaphore::new(writes::AT_ONCE)) };
+    let history = Arc::new(History::default());
+    let mut routes = reads();
+    if context.options().console {
+        routes = routes.merge(changes()).merge(page::routes());
+        let sampling = history::run(Arc::downgrade(&context), history.clone());
+        tokio::spawn(context.closing().clone().run_until_cancelled_owned(sampling));
+    }
 
-    let mut routes = Router::new()
-        .route("/v1/whoami", get(reads::who_am_i))
-        .route("/v1/acl", get(reads::acl))
-        .route("/v1/sessions", get(reads::sessions))
+    let writes = Arc::new(Semaphore::new(writes::AT_ONCE));
+    let computations = Arc::new(Semaphore::new(COMPUTATIONS_MAX));
+    routes.with_state(Console { context, csrf: csrf.into(), writes, computations, history })
+}
+
+fn reads() -> Router<Console> {
+    Router::new()
+        .route("/v1/whoami", get(access::who_am_i))
+        .route("/v1/access", get(access::list))
+        .route("/v1/access/test", get(access::test))
+        .route("/v1/audit", get(access::audit))
+        .route("/v1/acl", get(znodes::acl))
         .route("/v1/changes", get(changes::changes))
+        .route("/v1/history", get(charts::history))
+        .route("/v1/sessions", get(sessions::list))
+        .route("/v1/sessions/{session}", get(sessions::one))
+        .route("/v1/namespaces", get(recipes::namespaces))
         .route("/v1/recipes", get(recipes::instances))
         .route("/v1/recipes/{instance}", get(recipes::keys))
         .route("/v1/recipes/{instance}/{key}", get(recipes::state))
@@ -84,24 +134,44 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>
         .route("/v1/partitions", get(partitions::groups))
         .route("/v1/partitions/{group}", get(partitions::group))
         .route("/v1/partitions/{group}/{resource}", get(partitions::resource))
-        .route("/v1/partitions/{group}/{resource}/{partition}", get(partitions::why));
-    if has_page {
-        routes = routes
-            .route("/v1/set", post(writes::set))
-            .route("/v1/session/close", post(writes::close_session))
-            .route("/v1/lock/break", post(writes::break_lock))
-            .route("/v1/queue/dead/revive", post(writes::revive))
-            .route("/console", get(page::start))
-            .route("/console/", get(page::start))
-            .route("/console/assets/{name}", get(page::asset))
-            .route("/console/{*screen}", get(page::page));
-    }
-
-    routes.with_state(console)
+        .route("/v1/partitions/{group}/{resource}/{partition}", get(partitions::why))
+        .route("/v1/offsets/{group}/{resource}", get(partitions::offsets))
+        .route("/v1/plans/{group}", get(plans::dry_run))
+        .route("/v1/flags", get(flags::sets))
+        .route("/v1/flags/{set}", get(flags::set))
+        .route("/v1/flags/{set}/versions/{version}", get(flags::version))
+        .route("/v1/flags/{set}/evaluate", get(flags::evaluate))
 }
 
-/// Adds the headers that keep other pages and hostile data from using this port.
-pub(crate) async fn protect(request: Request, next: Next) -> Response {
+fn changes() -> Router<Console> {
+    Router::new()
+        .route("/v1/create", post(znodes::create))
+        .route("/v1/set", post(znodes::set))
+        .route("/v1/delete", post(znodes::delete))
+        .route("/v1/session/close", post(sessions::close))
+        .route("/v1/lock/break", post(locks::break_lock))
+        .route("/v1/election/depose", post(locks::depose))
+        .route("/v1/queue/purge", post(queues::purge))
+        .route("/v1/queue/dead/revive", post(queues::revive))
+        .route("/v1/queue/dead/delete", post(queues::delete_letter))
+        .route("/v1/part/apply", post(plans::apply))
+        .route("/v1/part/drain", post(partitions::drain))
+        .route("/v1/part/pin", post(partitions::pin))
+        .route("/v1/part/freeze", post(partitions::freeze))
+        .route("/v1/part/offsets", post(partitions::set_offsets))
+        .route("/v1/flag-set/check", post(flags::check))
+        .route("/v1/flag-set/publish", post(flags::publish))
+        .route("/v1/access/change", post(access::change))
+}
+
+/// Adds the headers that keep other pages and hostile data from using this port. A token in
+/// [`TOKEN_HEADER`] counts like one in `Authorization`.
+pub(crate) async fn protect(mut request: Request, next: Next) -> Response {
+    let bearer = |token: HeaderValue| [b"Bearer ", token.as_bytes()].concat().try_into().ok();
+    if let Some(credential) = request.headers_mut().remove(TOKEN_HEADER).and_then(bearer) {
+        request.headers_mut().append(header::AUTHORIZATION, credential);
+    }
+
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     let fixed = [
@@ -164,4 +234,9 @@ impl From<Error> for Refused {
 
 fn bad_request(detail: impl Into<String>) -> Refused {
     Refused(RequestError::new(Code::BadArguments, detail))
+}
+
+/// Parses a number that is text in JSON, because it can be too large for JavaScript.
+fn parse_id(text: &str, what: &str) -> Result<u64, Refused> {
+    text.parse().map_err(|_| bad_request(format!("{text:?} is not {what}")))
 }

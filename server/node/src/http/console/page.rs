@@ -4,49 +4,93 @@
 //! the files, and ask by their ETag whether they have changed. Not here: data.
 
 use axum::{
-    extract::Path,
+    Router,
+    extract::{Path, RawQuery},
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Redirect, Response},
+    routing::get,
 };
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::Console;
+
 const HTML: &[u8] = include_bytes!("page/index.html");
 
-const SCRIPT: &str = "text/javascript; charset=utf-8";
+/// Lists files of the folder `page` with their content.
+macro_rules! assets {
+    ($($name:literal,)*) => { &[$(($name, include_bytes!(concat!("page/", $name)))),*] };
+}
 
-/// Name, type and content of the other files.
-const ASSETS: &[(&str, &str, &[u8])] = &[
-    ("style.css", "text/css; charset=utf-8", include_bytes!("page/style.css")),
-    ("icon.svg", "image/svg+xml", include_bytes!("page/icon.svg")),
-    ("main.js", SCRIPT, include_bytes!("page/main.js")),
-    ("api.js", SCRIPT, include_bytes!("page/api.js")),
-    ("dom.js", SCRIPT, include_bytes!("page/dom.js")),
-    ("text.js", SCRIPT, include_bytes!("page/text.js")),
-    ("parts.js", SCRIPT, include_bytes!("page/parts.js")),
-    ("dialogs.js", SCRIPT, include_bytes!("page/dialogs.js")),
-    ("cluster.js", SCRIPT, include_bytes!("page/cluster.js")),
-    ("tree.js", SCRIPT, include_bytes!("page/tree.js")),
-    ("value.js", SCRIPT, include_bytes!("page/value.js")),
-    ("sessions.js", SCRIPT, include_bytes!("page/sessions.js")),
-    ("recipes.js", SCRIPT, include_bytes!("page/recipes.js")),
-    ("partitions.js", SCRIPT, include_bytes!("page/partitions.js")),
-    ("metrics.js", SCRIPT, include_bytes!("page/metrics.js")),
+/// Name and content of the other files.
+const ASSETS: &[(&str, &[u8])] = assets![
+    "access-changes.js",
+    "access.js",
+    "address.js",
+    "api.js",
+    "attention.js",
+    "chart.js",
+    "cluster.js",
+    "dialogs.js",
+    "dom.js",
+    "flag-changes.js",
+    "flags.js",
+    "icon.svg",
+    "json-text.js",
+    "locks.js",
+    "main.js",
+    "metrics.js",
+    "overview.js",
+    "partition-changes.js",
+    "partitions.js",
+    "parts.css",
+    "parts.js",
+    "queues.js",
+    "recipes.js",
+    "rules.js",
+    "screen.js",
+    "sessions.js",
+    "settings.js",
+    "style.css",
+    "text.js",
+    "tree.js",
+    "value.js",
+    "znode-changes.js",
 ];
 
-/// Leads to the first screen.
-pub(super) async fn start() -> Redirect {
-    Redirect::to("/console/cluster")
+/// Returns the routes. All addresses in them and in the page are relative, so that a proxy can
+/// serve the console below any path.
+pub(super) fn routes() -> Router<Console> {
+    Router::new()
+        .route("/console", get(async || Redirect::to("console/overview")))
+        .route("/console/", get(async || Redirect::to("overview")))
+        .route("/console/assets/{name}", get(asset))
+        .route("/console/{*screen}", get(page))
 }
 
 /// Returns the page for any screen.
-pub(super) async fn page(headers: HeaderMap) -> Response {
-    file("text/html; charset=utf-8", HTML, &headers)
+async fn page(
+    Path(screen): Path<String>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Response {
+    // In a deeper folder, such as `tree/`, the page wouldn't find its files.
+    let Some((name, _)) = screen.split_once('/') else {
+        return file("text/html; charset=utf-8", HTML, &headers);
+    };
+    let up = "../".repeat(screen.matches('/').count());
+    let name: String = name.chars().filter(char::is_ascii_alphabetic).collect();
+    Redirect::to(&format!("{up}{name}?{}", query.unwrap_or_default())).into_response()
 }
 
 /// Returns one of the other files.
-pub(super) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
-    match ASSETS.iter().find(|(known, ..)| *known == name) {
-        Some((_, kind, content)) => file(kind, content, &headers),
+async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
+    let kind = match name.rsplit('.').next() {
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    };
+    match ASSETS.iter().find(|(known, _)| *known == name) {
+        Some((_, content)) => file(kind, content, &headers),
         None => (StatusCode::NOT_FOUND, "the console has no such file; reload the page\n")
             .into_response(),
     }
@@ -71,13 +115,10 @@ mod tests {
     fn the_page_is_small_and_loads_only_its_own_files() {
         let all: Vec<&[u8]> = ASSETS.iter().map(|(.., content)| *content).chain([HTML]).collect();
         let bytes: usize = all.iter().map(|content| content.len()).sum();
-        assert!(bytes < 150_000, "{bytes} bytes, even without compression");
+        assert!(bytes < 250_000, "{bytes} bytes, even without compression");
         let html = String::from_utf8_lossy(HTML);
         for (name, ..) in ASSETS {
-            assert!(
-                html.contains(&format!("/console/assets/{name}")),
-                "{name} is not loaded ahead"
-            );
+            assert!(html.contains(&format!("\"assets/{name}\"")), "{name} is not loaded ahead");
         }
         for text in all.iter().map(|content| String::from_utf8_lossy(content)) {
             assert!(!text.contains("innerHTML") && !text.contains("https://"), "{text}");

@@ -1,7 +1,9 @@
-//! Groups that share partitions: members, owners, moves under way, and why a partition is where it
-//! is.
+//! Groups that share partitions: members, owners, moves under way, offsets, why a partition is
+//! where it is, and the decisions of operators about them.
 //!
-//! Not here: changes; the page shows their commands.
+//! Not here: plans (`plans.rs`).
+
+use std::cmp::Reverse;
 
 use axum::{
     Json,
@@ -9,20 +11,26 @@ use axum::{
 };
 use quorate_client::{
     Client,
-    recipes::assignment::{Assignment, GroupSettings},
+    recipes::assignment::{Assignment, GroupSettings, Offset},
 };
 use quorate_common::{
     error::RequestError,
-    json::partitions::{self, Counts},
+    json::{
+        id,
+        partitions::{self, Counts},
+    },
 };
 use quorate_model::Code;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Answer, Console, Refused, Visitor, client};
+use super::{Answer, Console, Refused, Visitor, client, parse_id, writes::Change};
 
 /// Number of partitions in a page.
 const PARTITIONS_PAGE: usize = 1_000;
+
+/// Number of partitions whose offsets are shown.
+const OFFSETS_SHOWN: usize = 100;
 
 /// Maximum number of groups that are listed: each costs a query.
 const GROUPS_MAX: usize = 100;
@@ -31,6 +39,9 @@ const GROUPS_MAX: usize = 100;
 pub(super) struct InstanceQuery {
     instance: Option<String>,
     after: Option<u32>,
+    /// Only the partitions that are moving or have no owner.
+    #[serde(default)]
+    unsettled: bool,
 }
 
 impl InstanceQuery {
@@ -87,6 +98,8 @@ pub(super) async fn group(
             "partitions": partitions,
             "unowned": partitions - owned,
             "moving": moving,
+            "frozen": stored.settings.frozen,
+            "pins": stored.settings.pins,
         })
     });
 
@@ -110,11 +123,16 @@ pub(super) async fn resource(
     let state = query.group(&client, &group).read_for_planning().await?;
     let stored = state.resource(&resource).ok_or_else(|| no_resource(&group, &resource))?;
     let begin = query.after.map_or(0, |after| after.saturating_add(1));
-    let rows = (0..).zip(stored.partitions()).skip(begin as usize).take(PARTITIONS_PAGE);
-    let rows: Vec<Value> = rows
+    let mut selected = (0..)
+        .zip(stored.partitions())
+        .skip(begin as usize)
+        .filter(|(_, entry)| !query.unsettled || !entry.is_settled() || entry.leader().is_none());
+    let rows: Vec<Value> = selected
+        .by_ref()
+        .take(PARTITIONS_PAGE)
         .map(|(number, entry)| partitions::partition(&state, &resource, number, &entry))
         .collect();
-    let more = (begin as usize).saturating_add(rows.len()) < stored.settings.partitions as usize;
+    let more = selected.next().is_some();
     Ok(Json(json!({"group": group, "resource": resource, "partitions": rows, "more": more})))
 }
 
@@ -128,13 +146,126 @@ pub(super) async fn why(
     let client = client::reader(&console.context, &visitor).await?;
     let state = query.group(&client, &group).read_for_planning().await?;
     let name = resource.clone();
-    // On another thread, because this can take long for large groups, and the network's thread
-    // serves other clients.
-    let explained = console
-        .context
-        .seams()
-        .lanes
-        .blocking(move || partitions::explanation(&state, &name, partition))
-        .await;
+    let explained =
+        console.compute(move || partitions::explanation(&state, &name, partition)).await;
     Ok(Json(explained.ok_or_else(|| no_resource(&group, &resource))?))
+}
+
+/// Returns the lag of a resource, and the offsets of the partitions with the largest lags.
+pub(super) async fn offsets(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Path((group, resource)): Path<(String, String)>,
+    Query(query): Query<InstanceQuery>,
+) -> Answer {
+    let client = client::reader(&console.context, &visitor).await?;
+    let mut all = query.group(&client, &group).offsets(&resource).await?;
+    all.retain(|known| known.offset.is_some() || known.end.is_some());
+    all.sort_by_key(|known| Reverse(known.lag));
+
+    let lag = all.iter().filter_map(|known| known.lag).fold(0, u64::saturating_add);
+    let row = |known: &Offset| {
+        let Offset { partition, offset, end, lag } = *known;
+        json!({"partition": partition, "offset": offset.map(id), "end": end.map(id), "lag": lag})
+    };
+    let rows: Value = all.iter().take(OFFSETS_SHOWN).map(row).collect();
+    Ok(Json(json!({"lag": lag, "count": all.len(), "offsets": rows})))
+}
+
+/// A change to a group.
+#[derive(Deserialize)]
+pub(super) struct InGroup<T> {
+    instance: String,
+    group: String,
+    #[serde(flatten)]
+    pub(super) what: T,
+}
+
+impl<T> InGroup<T> {
+    pub(super) fn group(&self, client: &Client) -> Assignment {
+        client.assignment(&self.group).on(&self.instance)
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct Drain {
+    member: String,
+    drained: bool,
+}
+
+/// Drains a member, or lets it have partitions again.
+pub(super) async fn drain(change: Change<InGroup<Drain>>) -> Answer {
+    change
+        .make(|client, request| async move {
+            let group = request.group(&client);
+            let Drain { member, drained } = &request.what;
+            if *drained {
+                group.drain(member).await?
+            } else {
+                group.undrain(member).await?
+            }
+            Ok(json!({}))
+        })
+        .await
+}
+
+#[derive(Deserialize)]
+pub(super) struct Pin {
+    resource: String,
+    partition: u32,
+    /// Without one, the pin is removed.
+    member: Option<String>,
+}
+
+/// Pins a partition to a member.
+pub(super) async fn pin(change: Change<InGroup<Pin>>) -> Answer {
+    change
+        .make(|client, request| async move {
+            let Pin { resource, partition, member } = &request.what;
+            request.group(&client).pin(resource, *partition, member.as_deref()).await?;
+            Ok(json!({}))
+        })
+        .await
+}
+
+#[derive(Deserialize)]
+pub(super) struct Freeze {
+    /// Without one, the whole group.
+    resource: Option<String>,
+    frozen: bool,
+}
+
+/// Stops moves for the sake of balance, or allows them again.
+pub(super) async fn freeze(change: Change<InGroup<Freeze>>) -> Answer {
+    change
+        .make(|client, request| async move {
+            let Freeze { resource, frozen } = &request.what;
+            request.group(&client).freeze(resource.as_deref(), *frozen).await?;
+            Ok(json!({}))
+        })
+        .await
+}
+
+#[derive(Deserialize)]
+pub(super) struct SetOffsets {
+    resource: String,
+    /// Without one, all partitions.
+    partition: Option<u32>,
+    offset: String,
+}
+
+/// Sets the offset of one partition or of all.
+pub(super) async fn set_offsets(change: Change<InGroup<SetOffsets>>) -> Answer {
+    let offset = parse_id(&change.request.what.offset, "an offset: a whole number from 0")?;
+    change
+        .make(|client, request| async move {
+            let group = request.group(&client);
+            let SetOffsets { resource, partition, .. } = &request.what;
+            match partition {
+                Some(partition) => group.set_offsets(resource, &[(*partition, offset)]).await?,
+                None => group.set_all_offsets(resource, offset).await?,
+            }
+            Ok(json!({}))
+        })
+        .await
 }

@@ -1,7 +1,9 @@
 //! Recipes: instances, the names in use in an instance, the state behind a name, and any query.
 //!
 //! The names are children of the instance's znodes, so listing them runs no recipe. Not here:
-//! partitions (`partitions.rs`), changes (`writes.rs`).
+//! the details of locks, queues and partitions, which have files of their own.
+
+use std::collections::BTreeSet;
 
 use axum::{
     Json,
@@ -10,15 +12,19 @@ use axum::{
 use futures::future::try_join_all;
 use quorate_client::{
     Client, Error,
-    recipes::{RECIPES_ROOT, layout::KEYS_FOLDER, queue::DeadLetter},
+    recipes::{RECIPES_ROOT, layout::KEYS_FOLDER},
 };
-use quorate_common::{error::RequestError, json::id};
-use quorate_model::{ChildEntry, Code};
+use quorate_common::json::id;
+use quorate_model::{ChildEntry, Code, namespace::split_instance};
 use quorate_proto::v1;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Answer, Console, Refused, Visitor, bad_request, client};
+use super::{
+    Answer, Console, Refused, Visitor, bad_request, client,
+    locks::{self, first},
+    queues,
+};
 use crate::cluster::admin::recipes;
 
 /// The standard recipes with the folders that have their names, and what these are.
@@ -32,14 +38,14 @@ const FOLDERS: &[(&str, &[(&str, &str)])] = &[
     ("barrier", &[("w", "barrier"), ("d", "double barrier"), ("g", "gate"), ("l", "latch")]),
 ];
 
-/// Number of names in a page. For a queue, each costs a query.
+/// Number of names in a page. For queues, locks and elections, each costs queries.
 const NAMES_PAGE: u32 = 100;
 
 /// Maximum number of holders, waiters or members that are shown; their number is always complete.
 const SHOWN_MAX: usize = 500;
 
-/// Number of dead letters in a page. Each has up to 32 KiB.
-const LETTERS_PAGE: u32 = 20;
+/// Number of holders and waiters that are shown for each name in a page.
+const SHOWN_IN_PAGE: usize = 3;
 
 /// Returns the name of the recipe that an instance runs; empty if it is not active.
 fn recipe_of<'a>(listed: &'a v1::ListRecipesReply, instance: &v1::Instance) -> &'a str {
@@ -50,10 +56,20 @@ fn recipe_of<'a>(listed: &'a v1::ListRecipesReply, instance: &v1::Instance) -> &
         .map_or("", |plugin| &plugin.name)
 }
 
-/// Lists the instances of all recipes.
+/// Lists the isolated namespaces.
+pub(super) async fn namespaces(State(console): State<Console>) -> Answer {
+    let listed = recipes::list(&console.context, "").await?;
+    let names: BTreeSet<&str> =
+        listed.instances.iter().filter_map(|instance| split_instance(&instance.name).1).collect();
+    Ok(Json(json!({"namespaces": names})))
+}
+
+/// Lists the instances of all recipes, with what they have used on this node.
 pub(super) async fn instances(State(console): State<Console>) -> Answer {
     let listed = recipes::list(&console.context, "").await?;
+    let active = console.context.require_active()?;
     let instance = |instance: &v1::Instance| {
+        let used = active.usage.of(&instance.name);
         let plugin = listed.plugins.iter().find(|plugin| plugin.id == instance.plugin);
         json!({
             "instance": instance.name,
@@ -65,6 +81,11 @@ pub(super) async fn instances(State(console): State<Console>) -> Answer {
             "faults": instance.faults,
             "last_fault": Some(&instance.last_fault).filter(|fault| !fault.is_empty()),
             "migrating": instance.migration.is_some(),
+            "runs": used.runs,
+            "fuel": used.fuel,
+            "most_fuel": used.most_fuel,
+            "failures": used.failures,
+            "last_failure": used.last_failure.map(Code::name),
         })
     };
 
@@ -84,6 +105,7 @@ async fn recipe_named(console: &Console, instance: &str) -> Result<String, Refus
 #[derive(Deserialize)]
 pub(super) struct KeysQuery {
     kind: Option<String>,
+    prefix: Option<String>,
     after: Option<String>,
     limit: Option<u32>,
 }
@@ -111,6 +133,9 @@ pub(super) async fn keys(
         if let Some(after) = &query.after {
             listing = listing.after(after);
         }
+        if let Some(prefix) = &query.prefix {
+            listing = listing.prefix(prefix);
+        }
 
         let (entries, more) = match listing.page().await {
             Ok(page) => (page.entries, page.more),
@@ -127,8 +152,8 @@ pub(super) async fn keys(
     Ok(Json(json!({"instance": instance, "recipe": recipe, "kinds": kinds})))
 }
 
-/// Returns a name with the number of clients; for a queue, with the number of its items. `None`: it
-/// was deleted in the meantime.
+/// Returns a name with the number of clients, and the first of them for a lock or an election; for
+/// a queue, with the number of its items. `None`: it was deleted in the meantime.
 async fn row(
     client: &Client,
     instance: &str,
@@ -137,13 +162,21 @@ async fn row(
 ) -> Result<Option<Value>, Error> {
     if recipe != "queue" {
         let count = entry.stat.map(|stat| stat.num_children);
-        return Ok(Some(json!({"key": entry.name, "count": count})));
+        let key = &entry.name;
+        let state = match recipe {
+            "lock" => locks::lock(client, instance, key, SHOWN_IN_PAGE).await.ok(),
+            "election" => locks::election(client, instance, key, SHOWN_IN_PAGE).await.ok(),
+            _ => None,
+        };
+        return Ok(Some(json!({"key": key, "count": count, "state": state})));
     }
+
     match client.queue(&entry.name).on(instance).stats().await {
         Ok(stats) => Ok(Some(json!({
             "key": entry.name, "ready": stats.ready, "delayed": stats.delayed,
             "in_flight": stats.in_flight,
             "dead": stats.dead,
+            "consumers": stats.takers,
         }))),
         Err(error) if error.code() == Code::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -168,18 +201,12 @@ pub(super) async fn state(
     let on = instance.as_str();
 
     let state = match recipe.as_str() {
-        "lock" => {
-            let lock = client.lock(&key).on(on);
-            json!({
-                "holders": first(lock.holders().await?),
-                "waiters": first(lock.waiters().await?),
-            })
-        }
+        "lock" => locks::lock(&client, on, &key, SHOWN_MAX).await?,
         "semaphore" => {
             let semaphore = client.semaphore(&key).on(on);
             let permits = semaphore.state().await?;
-            let holders = first(semaphore.holders().await?);
-            let waiters = first(semaphore.waiters().await?);
+            let holders = first(semaphore.holders().await?, SHOWN_MAX);
+            let waiters = first(semaphore.waiters().await?, SHOWN_MAX);
             json!({
                 "limit": permits.limit,
                 "used": permits.used,
@@ -187,14 +214,8 @@ pub(super) async fn state(
                 "waiters": waiters,
             })
         }
-        "election" => {
-            let election = client.election(&key).on(on);
-            json!({
-                "leader": election.leader().await?,
-                "candidates": first(election.candidates().await?),
-            })
-        }
-        "group" => json!({"members": first(client.group(&key).on(on).members().await?)}),
+        "election" => locks::election(&client, on, &key, SHOWN_MAX).await?,
+        "group" => json!({"members": first(client.group(&key).on(on).members().await?, SHOWN_MAX)}),
         "barrier" => json!({"state": client.barrier(&key).on(on).state().await?}),
         "counter" => {
             let number = client.counter(&key).on(on).get().await?;
@@ -205,11 +226,7 @@ pub(super) async fn state(
                 "version": value.version.to_string(),
             })
         }
-        "queue" => {
-            let stats = client.queue(&key).on(on).stats().await?;
-            let letters = dead_letters(&client, on, &key, query.after.as_deref()).await?;
-            json!({"stats": stats, "dead_letters": letters.items, "next": letters.next})
-        }
+        "queue" => queues::state(&client, on, &key, query.after.as_deref()).await?,
         _ => {
             return Err(bad_request(format!(
                 "{instance} is no standard recipe; `quorate query {instance}` reads it"
@@ -218,44 +235,6 @@ pub(super) async fn state(
     };
 
     Ok(Json(json!({"instance": instance, "recipe": recipe, "key": key, "state": state})))
-}
-
-/// Returns a list with its complete length.
-fn first<T: Serialize>(mut all: Vec<T>) -> Value {
-    let count = all.len();
-    all.truncate(SHOWN_MAX);
-    json!({"count": count, "first": all})
-}
-
-#[derive(Deserialize)]
-struct Letters {
-    items: Vec<DeadLetter>,
-    #[serde(default)]
-    next: Option<String>,
-}
-
-/// Returns a page of dead letters. The client's own method reads them all, which can be hundreds of
-/// megabytes.
-async fn dead_letters(
-    client: &Client,
-    instance: &str,
-    key: &str,
-    after: Option<&str>,
-) -> Result<Letters, Refused> {
-    let mut arguments = json!({"key": key, "limit": LETTERS_PAGE});
-    if let Some(after) = after {
-        arguments["after"] = after.into();
-    }
-    let answer = client.query(instance, "dead-letters", arguments.to_string()).await?;
-    serde_json::from_slice(&answer.reply).map_err(|error| unreadable(instance, &error))
-}
-
-fn unreadable(instance: &str, error: &serde_json::Error) -> Refused {
-    RequestError::new(
-        Code::MarshallingError,
-        format!("the answer of {instance} is not as expected: {error}"),
-    )
-    .into()
 }
 
 #[derive(Deserialize)]

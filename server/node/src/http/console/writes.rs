@@ -1,5 +1,4 @@
-//! What users can change in the console: set a value, close a session, break a lock, return a dead
-//! letter to its queue.
+//! [`Change`]: a request by which a user changes something.
 //!
 //! Each change is made with the identities of its sender (`client.rs`) and is in the audit log as
 //! on the client port. Another web page that the user has open can't make changes: a request needs
@@ -12,23 +11,18 @@ use std::time::Duration;
 use axum::{
     Json,
     body::{Body, to_bytes},
-    extract::State,
+    extract::{FromRequest, FromRequestParts, Request},
     http::{HeaderMap, Uri, header},
 };
-use base64::{Engine, engine::general_purpose::STANDARD};
 use quorate_client::Client;
-use quorate_common::{
-    error::RequestError,
-    json::{id, stat},
-};
-use quorate_model::{Code, SessionId, Zxid};
-use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::json;
+use quorate_common::error::RequestError;
+use quorate_model::Code;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
 use super::{Answer, Console, Refused, Visitor, bad_request, client};
-use crate::cluster::admin::{guard, service};
 
 /// The header that repeats the secret.
 const CSRF: &str = "x-quorate-csrf";
@@ -43,22 +37,60 @@ const REQUEST_DEADLINE: Duration = Duration::from_secs(15);
 /// Number of changes that are received or made at the same time.
 pub(super) const AT_ONCE: usize = 8;
 
+/// A change that the console's own page has sent.
+pub(super) struct Change<T> {
+    pub(super) console: Console,
+    pub(super) visitor: Visitor,
+    pub(super) request: T,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl<T: DeserializeOwned> FromRequest<Console> for Change<T> {
+    type Rejection = Refused;
+
+    async fn from_request(request: Request, console: &Console) -> Result<Self, Refused> {
+        let permit = begin(console)?;
+        let (mut parts, body) = request.into_parts();
+        let Ok(visitor) = Visitor::from_request_parts(&mut parts, console).await;
+        let request = receive(console, &visitor.headers, body).await?;
+        Ok(Self { console: console.clone(), visitor, request, _permit: permit })
+    }
+}
+
+impl<T> Change<T> {
+    /// Makes the change with a client that acts for its sender, in a session of its own.
+    pub(super) async fn make<F: Future<Output = Result<Value, Refused>>>(
+        self,
+        change: impl FnOnce(Client, T) -> F,
+    ) -> Answer {
+        self.make_in(None, change).await
+    }
+
+    /// As [`Change::make`], in an isolated namespace if one is named.
+    pub(super) async fn make_in<F: Future<Output = Result<Value, Refused>>>(
+        self,
+        namespace: Option<&str>,
+        change: impl FnOnce(Client, T) -> F,
+    ) -> Answer {
+        let client = client::writer_in(&self.console.context, &self.visitor, namespace).await?;
+        let done = change(client.clone(), self.request).await;
+        client.close().await;
+        done.map(Json)
+    }
+}
+
 /// Whether a request comes from a page of this port, or from a program that is no browser.
 fn is_own_page(headers: &HeaderMap) -> bool {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let is_own_site = text("sec-fetch-site").is_none_or(|site| site == "same-origin");
-    let is_own_origin = text(header::ORIGIN.as_str()).is_none_or(|origin| {
-        let authority = origin
-            .parse::<Uri>()
-            .ok()
-            .and_then(|origin| origin.authority().map(ToString::to_string));
-        authority.is_some_and(|own| {
-            text(header::HOST.as_str()).is_some_and(|host| host.eq_ignore_ascii_case(&own))
-        })
-    });
-    is_own_site
-        && is_own_origin
-        && !(headers.contains_key(header::ORIGIN) && text(header::ORIGIN.as_str()).is_none())
+    // The browser knows best, also behind a proxy that changes the header Host. It says so only
+    // with TLS, and to its own machine.
+    if let Some(site) = headers.get("sec-fetch-site") {
+        return site == "same-origin";
+    }
+    let Some(origin) = headers.get(header::ORIGIN) else { return true };
+
+    let origin = Uri::try_from(origin.as_bytes()).unwrap_or_default();
+    let host = headers.get(header::HOST).map_or(&[][..], |host| host.as_bytes());
+    origin.authority().is_some_and(|own| host.eq_ignore_ascii_case(own.as_str().as_bytes()))
 }
 
 /// Checks that a change was sent by the console, then reads it.
@@ -71,7 +103,7 @@ async fn receive<T: DeserializeOwned>(
     if !is_own_page(headers) {
         return refused(
             "changes are accepted only from the console's own page; a proxy must pass the Host \
-             header on",
+             header on with its port, in nginx by `proxy_set_header Host $http_host`",
         );
     }
 
@@ -116,113 +148,6 @@ fn begin(console: &Console) -> Result<OwnedSemaphorePermit, Refused> {
         .map_err(|_| RequestError::new(Code::Overloaded, detail()).into())
 }
 
-#[derive(Deserialize)]
-struct Set {
-    path: String,
-    data: String,
-    /// `utf8` or `base64`.
-    encoding: String,
-    /// The version that the user has seen; without it, any.
-    version: Option<i32>,
-}
-
-/// Sets the data of a znode.
-pub(super) async fn set(State(console): State<Console>, visitor: Visitor, body: Body) -> Answer {
-    let _place = begin(&console)?;
-    let Set { path, data, encoding, version } = receive(&console, &visitor.headers, body).await?;
-    let data = match encoding.as_str() {
-        "utf8" => data.into_bytes(),
-        "base64" => STANDARD
-            .decode(data)
-            .map_err(|error| bad_request(format!("data is not base64: {error}")))?,
-        other => return Err(bad_request(format!("encoding {other:?}: expected utf8 or base64"))),
-    };
-
-    let target = path.clone();
-    let set = |client: Client| async move {
-        client.set(target, data).version(version.unwrap_or(-1)).await
-    };
-    let about = client::change(&console.context, &visitor, set).await?;
-    Ok(Json(json!({"path": path, "stat": stat(&about)})))
-}
-
-#[derive(Deserialize)]
-struct CloseSession {
-    session: String,
-}
-
-/// Ends a session, with the permission `sessions`.
-pub(super) async fn close_session(
-    State(console): State<Console>,
-    visitor: Visitor,
-    body: Body,
-) -> Answer {
-    let _place = begin(&console)?;
-    let CloseSession { session } = receive(&console, &visitor.headers, body).await?;
-    let session = session
-        .parse()
-        .map_err(|_| bad_request(format!("{session:?} is not the id of a session")))?;
-    let session = SessionId(session);
-
-    let call = "/quorate.v1.Cluster/CloseSession";
-    let sender = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
-    let closed = service::close_session(&*console.context.require_active()?, session).await;
-    let refused = closed.as_ref().err().map(|error| error.code);
-    let about = format!("session {session}");
-    guard::log_call(&console.context, &visitor.caller, Some(&sender), call, (&about, refused));
-
-    Ok(Json(json!({"session": id(session.0), "zxid": id(closed?)})))
-}
-
-#[derive(Deserialize)]
-struct BreakLock {
-    instance: String,
-    key: String,
-    reason: String,
-    /// The fencing token of the holder that the user has seen.
-    token: Option<String>,
-}
-
-/// Takes a lock from its holders.
-pub(super) async fn break_lock(
-    State(console): State<Console>,
-    visitor: Visitor,
-    body: Body,
-) -> Answer {
-    let _place = begin(&console)?;
-    let BreakLock { instance, key, reason, token } =
-        receive(&console, &visitor.headers, body).await?;
-    let token = token.map(|token| {
-        token.parse().map_err(|_| bad_request(format!("{token:?} is no fencing token")))
-    });
-    let token = token.transpose()?.map(Zxid);
-    let lock = key.clone();
-    let take = |client: Client| async move {
-        client.lock(lock).on(&instance).take_away(reason, token).await
-    };
-    let broken = client::change(&console.context, &visitor, take).await?;
-    Ok(Json(json!({"key": key, "broken": broken})))
-}
-
-#[derive(Deserialize)]
-struct Revive {
-    instance: String,
-    key: String,
-    id: String,
-}
-
-/// Returns a dead letter to its queue.
-pub(super) async fn revive(State(console): State<Console>, visitor: Visitor, body: Body) -> Answer {
-    let _place = begin(&console)?;
-    let Revive { instance, key, id } = receive(&console, &visitor.headers, body).await?;
-    let queue = key.clone();
-    let letter = id.clone();
-    let revive =
-        |client: Client| async move { client.queue(queue).on(&instance).revive(&letter).await };
-    client::change(&console.context, &visitor, revive).await?;
-    Ok(Json(json!({"key": key, "id": id})))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -240,6 +165,9 @@ mod tests {
         let host = ("host", "db1:9181");
         assert!(check(&[host]), "a program");
         assert!(check(&[host, ("origin", "http://DB1:9181"), ("sec-fetch-site", "same-origin")]));
+        let behind_proxy = [("host", "db1"), ("origin", "https://db1:8443")];
+        assert!(check(&[behind_proxy[0], behind_proxy[1], ("sec-fetch-site", "same-origin")]));
+        assert!(!check(&[host, ("origin", "http://db1:9181"), ("sec-fetch-site", "same-site")]));
         for origin in [
             "http://evil.example",
             "http://db1",

@@ -1,28 +1,11 @@
 // The cluster: its health in one sentence, warnings, members, and this node's disk and certificates.
-import { metrics, read } from './api.js'
+import { metrics, now, sample } from './api.js'
+import { certificateMood } from './attention.js'
 import { el } from './dom.js'
-import { badge, facts, name, section, table } from './parts.js'
-import { bytes, command, count, counted, duration, readable } from './text.js'
-
-/**
- * Returns the state of the cluster in one sentence, and whether it is good.
- * @param {any} status
- * @returns {[string, 'good' | 'warn' | 'bad']}
- */
-function health(status) {
-  const { members, healthy, fault_margin: margin } = status
-  if (members.length === 0) return ['This node belongs to no cluster yet.', 'bad']
-  if (!healthy) return ['The cluster can’t serve requests through this node.', 'bad']
-  const answer = members.filter((/** @type {any} */ member) => member.reachable).length
-  if (members.length === 1)
-    return ['The cluster works. It has one node, so nothing is available while it is down.', 'good']
-  const all = answer === members.length ? `all ${answer} nodes answer` : `${answer} of ${members.length} nodes answer`
-  if (margin < 1) return [`The cluster works, but ${all}: the next failure stops writes.`, 'warn']
-  return [
-    `The cluster works: ${all}, and ${counted(margin, 'node')} may fail.`,
-    answer === members.length ? 'good' : 'warn',
-  ]
-}
+import { healthBanner } from './overview.js'
+import { badge, card, empty, facts, inline, name, quiet, table } from './parts.js'
+import { readStatus } from './screen.js'
+import { age, bytes, command, count, readable } from './text.js'
 
 /**
  * Compares a member's digest with those of others at the same zxid.
@@ -33,77 +16,64 @@ function digest(member, members) {
   if (!member.digest) return '–'
   const others = members.filter((other) => other !== member && other.digest && other.digest_zxid === member.digest_zxid)
   const short = el('code', { title: `${member.digest} at zxid ${member.digest_zxid}` }, member.digest.slice(0, 8))
-  if (others.some((other) => other.digest !== member.digest)) return el('span', {}, short, ' ', badge('differs', 'bad'))
-  return el('span', {}, short, others.length > 0 && el('span', { class: 'quiet' }, ' equal'))
+  if (others.some((other) => other.digest !== member.digest)) return inline(short, ' ', badge('differs', 'bad'))
+  return inline(short, others.length > 0 && quiet(' equal'))
 }
 
-/** @param {any} member */
-function role(member) {
-  if (!member.reachable) return badge('not reachable', 'bad')
-  return badge(member.role, member.role === 'leader' ? 'good' : 'plain')
+/** @param {any} status */
+function members(status) {
+  const rows = status.members.map((/** @type {any} */ member) => [
+    inline(member.name ? name(member.name) : `node ${member.id}`, member.id === status.node && quiet(' (this one)')),
+    member.reachable ? badge(member.role, member.role === 'leader' ? 'good' : 'plain') : badge('no answer', 'bad'),
+    name(member.client_address),
+    digest(member, status.members),
+    member.disk_low ? badge('low', 'bad') : member.reachable ? 'enough' : '–',
+    member.version || '–',
+    member.reachable ? count(member.lag_entries) : '–',
+  ])
+  const columns = ['Node', 'Role', 'Address for clients', 'Digest', 'Disk space', 'Version', '#Entries behind']
+  return table(
+    columns,
+    rows,
+    empty('Make a cluster of the nodes that this one was started with:', 'quorate cluster init'),
+  )
 }
 
-/** @param {import('./main.js').Screen} screen */
+/** @param {import('./api.js').Metrics} numbers */
+function certificates(numbers) {
+  const rows = (numbers.get('cert_expiry_timestamp_seconds') ?? []).map(({ labels, value }) => {
+    const left = value * 1000 - now()
+    return [name(labels.listener), badge(left > 0 ? `for ${age(left)}` : 'expired', certificateMood(left))]
+  })
+  return table(['Listener', 'Valid'], rows, 'It has none, so connections are not encrypted. See docs/tls.md.')
+}
+
+/** @param {import('./screen.js').Screen} screen */
 export function start(screen) {
   screen.every(2000, async () => {
-    const [status, numbers] = await Promise.all([read('/v1/status', {}, screen.signal), metrics(screen.signal)])
-    const number = (/** @type {string} */ metric) => numbers.get(metric)?.[0]?.value
-    const [sentence, mood] = health(status)
+    const [status, numbers] = await Promise.all([readStatus(screen.signal), metrics(screen.signal)])
     const warnings = status.warnings.map((/** @type {string} */ warning) => el('li', {}, readable(warning)))
-    const members = status.members.map((/** @type {any} */ member) => [
-      el('span', {}, member.name ? name(member.name) : `node ${member.id}`, member.id === status.node && ' (this one)'),
-      role(member),
-      name(member.client_address),
-      member.reachable ? `${count(member.lag_entries)} entries` : '–',
-      digest(member, status.members),
-      member.disk_low ? badge('low', 'bad') : member.reachable ? 'enough' : '–',
-      member.version || '–',
-    ])
-
-    const free = number('disk_free_bytes')
-    const certificates = (numbers.get('cert_expiry_timestamp_seconds') ?? []).map(({ labels, value }) => {
-      const left = value * 1000 - Date.now()
-      const text = left > 0 ? `valid for ${duration(left)}` : 'expired'
-      return [name(labels.listener), badge(text, left > 30 * 86_400_000 ? 'good' : 'bad')]
-    })
+    const size = (/** @type {string} */ metric) => {
+      const value = sample(numbers, metric)
+      return value === undefined ? '–' : bytes(value)
+    }
 
     screen.show(
-      'Cluster',
-      command('cluster status'),
-      el('p', { class: `health ${mood}`, role: 'status' }, sentence),
-      warnings.length > 0 &&
-        section(
-          'Warnings',
-          el('ul', { class: 'warnings' }, ...warnings),
-          el('p', {}, 'More about them: ', el('code', {}, command('check'))),
-        ),
-      section(
-        'Members',
-        table(
-          ['node', 'role', 'clients connect to', 'behind', 'digest', 'disk', 'version'],
-          members,
-          'There are none. `quorate cluster init` makes a cluster of the nodes of --join.',
-        ),
-      ),
-      section(
-        'Data',
+      { title: 'Cluster', command: command('cluster status') },
+      healthBanner(status),
+      warnings.length > 0 && card('Warnings', el('ul', {}, ...warnings)),
+      card('Nodes', members(status)),
+      card(
+        'Storage',
         facts([
-          ['znodes', count(status.znodes)],
-          ['their data', bytes(status.data_bytes)],
-          ['sessions', el('a', { href: '/console/sessions' }, count(status.sessions))],
-          ['last zxid', status.applied_zxid],
-          ['log and snapshots', number('db_size_bytes') === undefined ? '–' : bytes(number('db_size_bytes') ?? 0)],
-          ['free on this disk', free === undefined ? '–' : bytes(free)],
+          ['Znodes', count(status.znodes)],
+          ['Their data', bytes(status.data_bytes)],
+          ['Log and snapshots', size('db_size_bytes')],
+          ['Free on this disk', size('disk_free_bytes')],
+          ['Last zxid', status.applied_zxid],
         ]),
       ),
-      section(
-        'Certificates of this node',
-        table(
-          ['listener', 'expires'],
-          certificates,
-          'It has none: connections are not encrypted. docs/tls.md explains how to change that.',
-        ),
-      ),
+      card('Certificates of this node', certificates(numbers)),
     )
   })
 }

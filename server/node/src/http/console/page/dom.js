@@ -4,7 +4,7 @@
 /** @typedef {Record<string, string | number | boolean | null | undefined | ((event: any) => void)>} Attributes */
 
 /** The events that `update` moves from a new element to the one that stays. */
-const EVENTS = /** @type {const} */ (['onclick', 'oninput', 'onsubmit', 'onkeydown', 'onchange'])
+const EVENTS = /** @type {const} */ (['onclick', 'oninput', 'onsubmit', 'onchange', 'onpointermove', 'onpointerleave'])
 
 /**
  * @template {Element} T

@@ -1,160 +1,132 @@
-// Shows the screen of the address, keeps it up to date, and handles links and keys.
+// Shows the screen of the address, and handles the menu, links and keys.
 //
-// A screen is a function that gets a `Screen` and calls its methods. It ends when the user leaves it: its `signal` is
-// aborted, and nothing of it is shown any more.
+// A screen is a function that gets a `Screen` (screen.js).
+import * as access from './access.js'
+import { address, go, link, namespace } from './address.js'
 import { read } from './api.js'
 import * as cluster from './cluster.js'
 import { login } from './dialogs.js'
-import { el, update } from './dom.js'
+import { el } from './dom.js'
+import * as flags from './flags.js'
+import * as locks from './locks.js'
 import * as metrics from './metrics.js'
+import * as overview from './overview.js'
 import * as partitions from './partitions.js'
-import { commandLine, problem } from './parts.js'
+import * as queues from './queues.js'
 import * as recipes from './recipes.js'
+import { readStatus, Screen } from './screen.js'
 import * as sessions from './sessions.js'
+import * as settings from './settings.js'
 import { readable } from './text.js'
 import * as tree from './tree.js'
 
-/** @typedef {import('./dom.js').Child} Child */
+/** The screens by their names in the address. @type {Map<string, (screen: Screen) => void>} */
+const SCREENS = new Map([
+  ['overview', overview.start],
+  ['locks', locks.startLocks],
+  ['elections', locks.startElections],
+  ['queues', queues.start],
+  ['partitions', partitions.start],
+  ['flags', flags.start],
+  ['settings', settings.start],
+  ['data', tree.start],
+  ['tree', tree.start],
+  ['cluster', cluster.start],
+  ['sessions', sessions.start],
+  ['recipes', recipes.start],
+  ['access', access.start],
+  ['metrics', metrics.start],
+])
 
-/** The screens by their names in the address, in the order of the keys 1 to 6. */
-const SCREENS = { cluster, tree, sessions, recipes, partitions, metrics }
+/** The entries of the menu for screens that have none of their own. */
+const ENTRY_OF = new Map([
+  ['tree', 'data'],
+  ['metrics', 'overview'],
+])
 
-const main = /** @type {HTMLElement} */ (document.getElementById('screen'))
-const identity = /** @type {HTMLButtonElement} */ (document.getElementById('identity'))
+const element = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id))
+const main = element('screen')
+const toggle = element('toggle')
+const chooser = /** @type {HTMLSelectElement} */ (element('namespace').querySelector('select'))
+const entries = [...element('menu').querySelectorAll('a')]
+
+const screenOf = (/** @type {{pathname: string}} */ url) => url.pathname.split('/').at(-1) ?? ''
+const folderOf = (/** @type {{pathname: string}} */ url) => url.pathname.replace(/[^/]*$/, '')
+const currentEntry = () => ENTRY_OF.get(screenOf(location)) ?? screenOf(location)
+
 let leave = new AbortController()
-
-/** What a screen can do. */
-export class Screen {
-  /** @param {AbortSignal} signal */
-  constructor(signal) {
-    /** Aborted when the user leaves the screen. */
-    this.signal = signal
-    this.url = new URL(location.href)
-    this.isDue = false
-    this.wake = () => {}
-  }
-
-  /** Loads again as soon as possible. */
-  again() {
-    this.isDue = true
-    this.wake()
-  }
-
-  /**
-   * A parameter of the address; empty if it is missing.
-   * @param {string} name
-   */
-  parameter(name) {
-    return this.url.searchParams.get(name) ?? ''
-  }
-
-  /**
-   * Shows the screen's content: a title, the command that does the same, and everything else.
-   * @param {string} title
-   * @param {string} command
-   * @param {(Child | Child[])[]} content
-   */
-  show(title, command, ...content) {
-    if (this.signal.aborted) return
-    document.title = `${readable(title)} · Quorate`
-    update(main, [el('h1', {}, readable(title)), commandLine(command), ...content.flat()])
-  }
-
-  /**
-   * Loads and shows now, and again after each `ms`, but not while the page is hidden. `load` says why it failed.
-   * @param {number} ms
-   * @param {() => Promise<void>} load
-   */
-  async every(ms, load) {
-    document.addEventListener('visibilitychange', () => this.again(), { signal: this.signal })
-    while (!this.signal.aborted) {
-      this.isDue = false
-      try {
-        if (!document.hidden) await load()
-      } catch (error) {
-        if (this.signal.aborted) return
-        showProblem(problem(error))
-      }
-      main.removeAttribute('aria-busy')
-      if (this.isDue) continue
-      await new Promise((resolve) => {
-        const timer = setTimeout(resolve, ms)
-        this.wake = () => resolve(clearTimeout(timer))
-        this.signal.addEventListener('abort', this.wake, { once: true })
-      })
-    }
-  }
-}
-
-/**
- * Shows a problem below the title. What was shown before stays, because it is the last known state.
- * @param {Element} problem
- */
-function showProblem(problem) {
-  const shown = main.querySelector(':scope > .problem')
-  if (shown?.textContent === problem.textContent) return
-  shown?.remove()
-  if (!main.firstElementChild) main.append(el('h1', {}, 'Not available'))
-  main.firstElementChild?.after(problem)
-}
 
 /** Shows the screen of the current address. */
 function open() {
   leave.abort()
   leave = new AbortController()
-  const name = location.pathname.split('/')[2]
-  const screen = SCREENS[/** @type {keyof typeof SCREENS} */ (name)]
-  for (const link of document.querySelectorAll('nav a')) {
-    if (link.getAttribute('href') === `/console/${name}`) link.setAttribute('aria-current', 'page')
-    else link.removeAttribute('aria-current')
-  }
-  main.replaceChildren()
-  main.setAttribute('aria-busy', 'true')
-  if (screen) screen.start(new Screen(leave.signal))
-  else main.replaceChildren(el('h1', {}, 'No such screen'), el('p', {}, 'The menu above has all screens.'))
-}
+  toggle.setAttribute('aria-expanded', 'false')
+  chooser.value = namespace()
 
-/** @param {string} url */
-export function go(url) {
-  history.pushState(null, '', url)
-  open()
-  main.focus({ preventScroll: true })
-  scrollTo(0, 0)
+  let title = 'Quorate'
+  for (const entry of entries) {
+    const isCurrent = screenOf(entry) === currentEntry()
+    entry.href = link(screenOf(entry))
+    entry.ariaCurrent = isCurrent ? 'page' : null
+    if (isCurrent) title = entry.textContent ?? title
+  }
+
+  const start = SCREENS.get(screenOf(location))
+  if (start) return start(new Screen(leave.signal, title))
+  main.replaceChildren(el('h1', {}, 'No such screen'), el('p', {}, 'The menu has all screens.'))
+  main.removeAttribute('aria-busy')
 }
 
 async function showIdentity() {
-  try {
-    const { identities } = await read('/v1/whoami')
-    identity.textContent = readable(identities.findLast((/** @type {string} */ who) => who !== 'super') ?? 'Identity')
-  } catch {
-    identity.textContent = 'Use a token'
-  }
+  const { identities } = await read('/v1/whoami').catch(() => ({ identities: [] }))
+  const proven = identities.findLast((/** @type {string} */ who) => !/^(super|ip:|world:)/.test(who))
+  element('identity').textContent = proven ? readable(proven) : 'Log in'
+}
+
+async function showNamespaces() {
+  const { namespaces } = await read('/v1/namespaces').catch(() => ({ namespaces: [] }))
+  const all = new Set(['', ...namespaces, namespace()])
+  chooser.replaceChildren(...[...all].map((value) => el('option', { value }, readable(value) || '(default)')))
+  chooser.value = namespace()
+  element('namespace').hidden = all.size === 1
 }
 
 document.addEventListener('click', (event) => {
-  const link = event.target instanceof Element ? event.target.closest('a') : null
+  const target = event.target instanceof Element ? event.target.closest('a') : null
   const isPlain = event.button === 0 && !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey)
-  if (!link?.pathname.startsWith('/console/') || link.origin !== location.origin || link.hash || !isPlain) return
+  if (target?.origin !== location.origin || folderOf(target) !== folderOf(location) || target.hash || !isPlain) return
   event.preventDefault()
-  go(link.href)
+  go(target.href)
 })
 
 document.addEventListener('keydown', (event) => {
   const isTyping = event.target instanceof HTMLElement && event.target.closest('input, textarea, select, dialog')
   if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return
-  const name = Object.keys(SCREENS)[Number(event.key) - 1]
-  if (name) go(`/console/${name}`)
+  const entry = entries[Number(event.key) - 1]
+  if (entry) go(entry.href)
   if (event.key === '/') {
     event.preventDefault()
-    document.querySelector('input')?.focus()
+    main.querySelector('input')?.focus()
   }
 })
 
 addEventListener('popstate', open)
+addEventListener('navigated', () => {
+  open()
+  main.focus({ preventScroll: true })
+  scrollTo(0, 0)
+})
 addEventListener('identity', () => {
   showIdentity()
   open()
 })
-identity.onclick = login
+
+toggle.onclick = () => toggle.setAttribute('aria-expanded', String(toggle.ariaExpanded !== 'true'))
+chooser.onchange = () => go(address(currentEntry(), { namespace: chooser.value }))
+element('identity').onclick = login
+
 showIdentity()
+showNamespaces()
+// If this fails, so does the screen, which then says why.
+readStatus().catch(() => {})
 open()

@@ -1,261 +1,228 @@
-// Recipes: the instances, the names in use in one of them, and the state behind a name: who holds a lock and who waits,
-// the items of a queue, and so on.
-import { address, change, read } from './api.js'
-import { confirmChange } from './dialogs.js'
+// Recipes: all instances with their fuel and failures, and the standard recipes that have no screen of their own.
+// Also what the screens of the others share: choosing an instance, and listing its names.
+import { go, instanceLink, instanceOf, link, namespace, namespaceOf, route, SCREEN_OF } from './address.js'
 import { el } from './dom.js'
-import { badge, data, facts, name, section, table } from './parts.js'
-import { command, count, duration } from './text.js'
+import { clients } from './locks.js'
+import {
+  badge,
+  card,
+  data,
+  empty,
+  facts,
+  inline,
+  marked,
+  name,
+  nextPage,
+  quiet,
+  rest,
+  search,
+  sessionLink,
+  table,
+  tabs,
+} from './parts.js'
+import { command, compact, count, instanceOption, readable } from './text.js'
 
-/** The commands of the standard recipes, where they differ from the name of the recipe. */
-const COMMANDS = /** @type {Record<string, string>} */ ({ election: 'elect' })
+/** @typedef {import('./screen.js').Screen} Screen */
 
-/** @param {any} found An instance, or anything with its name and recipe. */
-const options = ({ instance, recipe }) => ({ instance: instance === recipe ? undefined : instance })
+/** A list gets a filter from this number of names on. */
+const FILTER_FROM = 12
 
-/** @param {string} instance @param {Record<string, string>} more */
-const link = (instance, more = {}) => address('/console/recipes', { instance, ...more })
+/** The instances in the chosen namespace, read once for each screen. @type {WeakMap<Screen, any[]>} */
+const known = new WeakMap()
 
-/** @param {any} counted A list with its complete length. */
-const rest = ({ count: all, first }) =>
-  all > first.length && el('p', {}, `${count(all - first.length)} more are not shown.`)
+/** @param {any} found */
+const isInNamespace = (found) => namespaceOf(found.instance) === namespace()
 
-/** @param {any} list @param {string} empty */
-function clients(list, empty) {
-  const rows = list.first.map((/** @type {any} */ client) => [
-    name(client.holder),
-    client.session,
-    client.token ?? '–',
-    client.mode ?? (client.permits ? `${client.permits} permits` : ''),
-    data(client.meta),
-  ])
-  return [table(['holder', 'session', 'fencing token', 'mode', 'description'], rows, empty), rest(list)]
+/** @param {Screen} screen @param {string} recipe */
+export const chosenInstance = (screen, recipe) => screen.parameter('instance') || instanceOf(recipe)
+
+/**
+ * Returns links to the instances of a recipe, if there are several.
+ * @param {Screen} screen
+ * @param {string} recipe
+ */
+export async function instanceTabs(screen, recipe) {
+  if (!known.has(screen)) known.set(screen, (await screen.read('/v1/recipes')).instances.filter(isInNamespace))
+  const all = (known.get(screen) ?? []).filter((found) => found.recipe === recipe)
+  const chosen = chosenInstance(screen, recipe)
+  return (
+    all.length > 1 &&
+    tabs(all.map(({ instance }) => [name(instance), instanceLink(recipe, instance), instance === chosen]))
+  )
 }
 
-/** @param {any} found @param {() => void} changed */
-function lock(found, changed) {
-  const { instance, key, state } = found
-  const holder = state.holders.first[0]
-  const flags = { ...options(found), reason: 'released by an operator', token: holder?.token }
-  const release = () =>
-    confirmChange({
-      title: 'Release this lock?',
-      about: el(
-        'span',
-        {},
-        'All holders of ',
-        name(key),
-        ' are notified with the reason and lose it at once. Their tokens become invalid.',
-      ),
-      command: command('lock break', [key], flags),
-      action: 'Release',
-      reason: flags.reason,
-      change: async (reason) => {
-        await change('/v1/lock/break', { instance, key, reason, token: holder.token })
-        changed()
-      },
-    })
+/**
+ * Reads a page of the names in an instance. Returns them, and what belongs above and below their list.
+ * @param {Screen} screen
+ * @param {string} recipe
+ * @param {string} instance
+ */
+export async function listNames(screen, recipe, instance) {
+  const prefix = screen.parameter('prefix')
+  const after = screen.parameter('after')
+  const { kinds } = await screen.read(route('recipes', instance), { prefix, after })
+  /** @type {{keys: any[], more: boolean}} */
+  const { keys, more } = kinds[0] ?? { keys: [], more: false }
 
+  const to = (/** @type {string} */ typed) => instanceLink(recipe, instance, { prefix: typed })
+  const isLong = keys.length >= FILTER_FROM || prefix !== '' || after !== ''
+  const filter = isLong && search({ label: 'Beginning of the name', value: prefix, action: 'Filter', to })
+  const bottom = nextPage(more && instanceLink(recipe, instance, { prefix, after: keys.at(-1)?.key }))
+  return { keys, top: [await instanceTabs(screen, recipe), filter], bottom }
+}
+
+/** @param {any} state */
+function semaphore(state) {
   return [
-    section(
-      'Held by',
-      clients(state.holders, 'No client holds it.'),
-      holder && el('button', { type: 'button', onclick: release }, 'Release …'),
+    card(
+      `${count(state.used)} of ${count(state.limit)} permits are held`,
+      clients(state.holders, 'holders', 'By no client.'),
     ),
-    section(`Waiting (${count(state.waiters.count)})`, clients(state.waiters, 'No client waits.')),
+    card('Waiting, in order', clients(state.waiters, 'waiters', 'No client waits.')),
   ]
 }
 
-/** @param {any} found */
-function semaphore({ state }) {
-  return [
-    facts([['permits in use', `${count(state.used)} of ${count(state.limit)}`]]),
-    section('Held by', clients(state.holders, 'No client holds a permit.')),
-    section(`Waiting (${count(state.waiters.count)})`, clients(state.waiters, 'No client waits.')),
-  ]
-}
-
-/** @param {any} found */
-function election({ state: { leader, candidates } }) {
-  const rows = candidates.first.map((/** @type {any} */ one) => [
-    name(one.holder),
-    one.session,
-    one.priority,
-    data(one.data),
-  ])
-  const leads = leader
-    ? facts([
-        ['leader', name(leader.holder)],
-        ['session', leader.session],
-        ['fencing token', leader.token],
-        ['data', data(leader.data)],
-      ])
-    : el('p', {}, badge('no leader', 'bad'))
-  return [
-    leads,
-    section('Candidates', table(['candidate', 'session', 'priority', 'data'], rows, 'None.'), rest(candidates)),
-  ]
-}
-
-/** @param {any} found @param {() => void} changed */
-function queue(found, changed) {
-  const { instance, key, state } = found
-  const { stats, dead_letters: letters, next } = state
-  const revive = (/** @type {any} */ letter) =>
-    confirmChange({
-      title: 'Return this item to the queue?',
-      about: el('span', {}, 'Consumers of ', name(key), ' can take it again, with all its attempts.'),
-      command: command('queue dead revive', [key, letter.id], options(found)),
-      action: 'Return',
-      change: async () => {
-        await change('/v1/queue/dead/revive', { instance, key, id: letter.id })
-        changed()
-      },
-    })
-
-  const rows = letters.map((/** @type {any} */ letter) => [
-    letter.id,
-    data(letter.data),
-    data(letter.reason),
-    letter.attempts,
-    el('button', { type: 'button', onclick: () => revive(letter), 'aria-label': `Return ${letter.id}` }, 'Return …'),
-  ])
-
-  return [
-    facts([
-      ['ready', count(stats.ready)],
-      ['delayed', count(stats.delayed)],
-      ['in flight', count(stats.in_flight)],
-      ['dead letters', count(stats.dead)],
-      ['waiting consumers', count(stats.takers)],
-      ['limit', count(stats.max)],
-      ['attempts', count(stats.attempts)],
-      ['visibility timeout', duration(stats.visibility_ms)],
-    ]),
-    section('Dead letters', table(['id', 'data', 'last failure', 'attempts', 'change'], rows, 'None.')),
-    next && el('p', {}, el('a', { href: link(instance, { key, after: next }) }, 'Next page')),
-  ]
-}
-
-/** @param {any} found */
-function group({ state: { members } }) {
+/** @param {any} state */
+function group({ members }) {
   const rows = members.first.map((/** @type {any} */ member) => [
     name(member.id),
     member.present ? badge('present', 'good') : badge('away', 'warn'),
-    member.session ?? '–',
-    (member.tags ?? []).join(', '),
+    member.session ? sessionLink(member.session) : '–',
+    readable((member.tags ?? []).join(', ')) || '–',
     data(member.meta),
   ])
+  const shown = table(['Member', 'State', 'Session', 'Tags', 'Description'], rows, 'The group has no members.')
+  return [card('', shown, rest(members.count, rows.length))]
+}
+
+/** @param {any} state */
+function counter({ number, value, version }) {
   return [
-    table(['member', 'state', 'session', 'tags', 'description'], rows, 'The group has no members.'),
-    rest(members),
+    card(
+      '',
+      facts([
+        ['Number', number ?? '–'],
+        ['Shared value', data(value)],
+        ['Its version', version],
+      ]),
+    ),
   ]
 }
 
-/** @param {any} found */
-function counter({ state }) {
-  return [
-    facts([
-      ['number', state.number ?? '–'],
-      ['shared value', data(state.value)],
-      ['its version', state.version],
-    ]),
-  ]
+/** @param {any} state */
+function barrier({ state }) {
+  return [card('', facts(Object.entries(state).map(([part, value]) => [part.replace('_', ' '), data(value)])))]
 }
 
-/** @param {any} found */
-function barrier({ state: { state } }) {
-  return [facts(Object.entries(state).map(([part, value]) => [part.replace('_', ' '), data(value)]))]
-}
+/** @type {Record<string, (state: any) => Element[]>} */
+const VIEWS = { semaphore, group, counter, barrier }
 
-const VIEWS = /** @type {Record<string, (found: any, changed: () => void) => any[]>} */ ({
-  lock,
-  semaphore,
-  election,
-  queue,
-  group,
-  counter,
-  barrier,
-})
-
-/** @param {import('./main.js').Screen} screen @param {string} instance @param {string} key */
-async function showKey(screen, instance, key) {
-  const path = `/v1/recipes/${encodeURIComponent(instance)}/${encodeURIComponent(key)}`
-  const found = await read(path, { after: screen.parameter('after') }, screen.signal)
-  const words = `${COMMANDS[found.recipe] ?? found.recipe} ${found.recipe === 'counter' ? 'get' : 'show'}`
-  const back = el(
-    'p',
-    { class: 'crumbs' },
-    el('a', { href: '/console/recipes' }, 'recipes'),
-    ' / ',
-    el('a', { href: link(instance) }, name(instance)),
+/** @param {Screen} screen @param {any} found @param {string} key */
+async function showKey(screen, { instance, recipe }, key) {
+  const { state } = await screen.read(route('recipes', instance, key))
+  const words = `${recipe} ${recipe === 'counter' ? 'get' : 'show'}`
+  screen.show(
+    {
+      title: key,
+      crumbs: [
+        ['Recipes', link('recipes')],
+        [instance, instanceLink(recipe, instance)],
+      ],
+      command: command(words, [key], instanceOption(recipe, instance)),
+    },
+    VIEWS[recipe](state),
   )
-  screen.show(key, command(words, [key], options(found)), back, ...VIEWS[found.recipe](found, () => screen.again()))
 }
 
-/** @param {import('./main.js').Screen} screen @param {string} instance */
-async function showInstance(screen, instance) {
+/** @param {any} found */
+const status = (found) =>
+  inline(badge(found.status, found.status === 'active' ? 'good' : 'bad'), found.migrating && ' migrating')
+
+/** @param {any} found */
+function failures({ failures, last_failure: last, faults, last_fault: fault }) {
+  const code = faults > 0 ? fault : last
+  return inline(code && quiet(`${code} `), marked(Math.max(failures, faults), 'warn'))
+}
+
+/** @param {any} found */
+const meanFuel = ({ runs, fuel }) => (runs > 0 ? compact(Math.round(fuel / runs)) : '–')
+
+/** @param {any} found */
+const mostFuel = ({ runs, most_fuel: most }) => (runs > 0 ? compact(most) : '–')
+
+/** @param {Screen} screen @param {any} found */
+async function showInstance(screen, found) {
+  const { instance, recipe } = found
   const query = { kind: screen.parameter('kind'), after: screen.parameter('after') }
-  const found = await read(`/v1/recipes/${encodeURIComponent(instance)}`, query, screen.signal)
-  const isQueue = found.recipe === 'queue'
-  const columns = isQueue ? ['name', 'ready', 'delayed', 'in flight', 'dead letters'] : ['name', 'clients']
-  const kinds = found.kinds.map((/** @type {any} */ { kind, keys, more }) => {
-    const rows = keys.map((/** @type {any} */ row) => {
-      const counts = isQueue ? [row.ready, row.delayed, row.in_flight, row.dead] : [row.count]
-      return [
-        el('a', { href: link(instance, { key: row.key }) }, name(row.key)),
-        ...counts.map((number) => count(number ?? 0)),
-      ]
-    })
-    const next = more && el('a', { href: link(instance, { kind, after: keys.at(-1).key }) }, 'Next page')
-    return section(`In use: ${kind}`, table(columns, rows, 'None.'), el('p', {}, next))
+  const { kinds } = await screen.read(route('recipes', instance), query)
+  const lists = kinds.map((/** @type {any} */ { kind, keys, more }) => {
+    const rows = keys.map((/** @type {any} */ { key, count: clients }) => [
+      el('a', { href: instanceLink(recipe, instance, { key }) }, name(key)),
+      count(clients ?? 0),
+    ])
+    const next = nextPage(more && instanceLink(recipe, instance, { kind, after: keys.at(-1).key }))
+    return card(`In use: ${kind}`, table(['Name', '#Clients'], rows, 'None.'), next)
   })
 
-  const listed = found.kinds.length > 0
-  const words = listed ? `${COMMANDS[found.recipe] ?? found.recipe} ls` : 'recipe describe'
-  const back = el('p', { class: 'crumbs' }, el('a', { href: '/console/recipes' }, 'recipes'))
-  const other = el(
-    'p',
-    {},
-    'This recipe has no names to list. The command above shows its queries, and ',
-    el('code', {}, command('query', [instance, 'METHOD'])),
-    ' runs one.',
+  const other = empty(
+    'This recipe has no names to list. Its queries show its state:',
+    command('query', [instance, 'METHOD']),
   )
-
   screen.show(
-    instance,
-    command(words, listed ? [] : [instance], listed ? options(found) : {}),
-    back,
-    ...(listed ? kinds : [other]),
+    { title: instance, crumbs: [['Recipes', link('recipes')]], command: command('recipe describe', [instance]) },
+    card(
+      '',
+      facts([
+        ['State', status(found)],
+        ['Runs', count(found.runs)],
+        ['Mean fuel', meanFuel(found)],
+        ['Most fuel', mostFuel(found)],
+        ['Failures', failures(found)],
+      ]),
+    ),
+    lists.length > 0 ? lists : card('', other),
   )
 }
 
-/** @param {import('./main.js').Screen} screen */
-async function showAll(screen) {
-  const { instances, standard_pending: pending } = await read('/v1/recipes', {}, screen.signal)
-  const rows = instances.map((/** @type {any} */ found) => {
-    const href = found.recipe === 'assignment' ? address('/console/partitions', options(found)) : link(found.instance)
-    const mood = found.status === 'active' ? 'good' : 'warn'
-    return [
-      el('a', { href }, name(found.instance)),
-      found.recipe ? `${found.recipe} ${found.version}` : '–',
-      el('span', {}, badge(found.status, mood), found.migrating && ' migrating'),
+/** @param {Screen} screen @param {any[]} instances @param {boolean} arePending */
+function showAll(screen, instances, arePending) {
+  const rows = instances
+    .filter(isInNamespace)
+    .map((found) => [
+      el('a', { href: instanceLink(found.recipe, found.instance) }, name(found.instance)),
+      status(found),
+      found.recipe ? readable(`${found.recipe} ${found.version}`) : '–',
       count(found.parked),
-      found.faults ? `${count(found.faults)}, last: ${found.last_fault ?? 'unknown'}` : '0',
-    ]
-  })
+      count(found.runs),
+      meanFuel(found),
+      mostFuel(found),
+      failures(found),
+    ])
+
+  const about = 'A run can use 2M fuel. Runs, fuel and failures are counted since this node was started.'
+  const none = empty('No recipe is installed. This creates one of your own:', 'quorate recipe new limiter --lang ts')
+  const columns = ['Instance', 'State', 'Recipe', '#Waiting calls', '#Runs', '#Mean fuel', '#Most fuel', '#Failures']
   screen.show(
-    'Recipes',
-    command('recipe list'),
-    pending && el('p', {}, 'The standard recipes are being installed.'),
-    table(['instance', 'recipe', 'state', 'waiting calls', 'faults'], rows, 'No recipe is installed.'),
+    { title: 'Recipes', about, command: command('recipe list') },
+    arePending && el('p', {}, 'The standard recipes are being installed.'),
+    card('', table(columns, rows, none)),
   )
 }
 
-/** @param {import('./main.js').Screen} screen */
+/** @param {Screen} screen */
 export function start(screen) {
-  const [instance, key] = [screen.parameter('instance'), screen.parameter('key')]
-  screen.every(3000, () => {
-    if (!instance) return showAll(screen)
-    return key ? showKey(screen, instance, key) : showInstance(screen, instance)
+  const instance = screen.parameter('instance')
+  const key = screen.parameter('key')
+  screen.every(3000, async () => {
+    const { instances, standard_pending: arePending } = await screen.read('/v1/recipes')
+    if (!instance) return showAll(screen, instances, arePending)
+
+    const found = instances.find((/** @type {any} */ one) => one.instance === instance)
+    if (!found) throw new Error(`There is no instance ${instance}.`)
+    // Locks, queues and so on had such addresses in 0.1.0.
+    if (SCREEN_OF.has(found.recipe)) {
+      return go(instanceLink(found.recipe, instance, { key, after: screen.parameter('after') }), 'replaceState')
+    }
+    return key ? showKey(screen, found, key) : showInstance(screen, found)
   })
 }

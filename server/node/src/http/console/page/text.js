@@ -29,9 +29,17 @@ export function bytes(count) {
   return `${unit === 0 || rest >= 100 ? Math.round(rest) : rest.toFixed(1)} ${units[unit]}`
 }
 
-/** @param {number} count */
+/** @param {number | object} count An object for one that is too large for JavaScript (`parseExactly`). */
 export function count(count) {
-  return count.toLocaleString('en')
+  return typeof count === 'number' ? count.toLocaleString('en') : JSON.stringify(count)
+}
+
+/**
+ * Returns a number with at most three digits, such as `1.25K`.
+ * @param {number} number
+ */
+export function compact(number) {
+  return number.toLocaleString('en', { notation: 'compact', maximumSignificantDigits: 3 })
 }
 
 /**
@@ -45,16 +53,24 @@ export function counted(number, noun) {
 
 /** @param {number} ms */
 export function duration(ms) {
-  if (ms < 1000) return `${Math.round(ms)} ms`
+  if (ms < 1000) return `${ms < 10 ? Number(ms.toFixed(1)) : Math.round(ms)} ms`
   const seconds = ms / 1000
-  if (seconds < 120) return `${seconds < 10 ? seconds.toFixed(1) : Math.round(seconds)} s`
+  if (seconds < 120) return `${seconds < 10 ? Number(seconds.toFixed(1)) : Math.round(seconds)} s`
   if (seconds < 7200) return `${Math.round(seconds / 60)} min`
   return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`
 }
 
+/**
+ * Returns a duration in whole seconds or more, for things that are seen to age.
+ * @param {number} ms
+ */
+export function age(ms) {
+  return ms < 1000 ? '0 s' : duration(Math.floor(ms / 1000) * 1000)
+}
+
 /** @param {number} ms Since 1970. */
 export function time(ms) {
-  return ms > 0 ? new Date(ms).toISOString().replace('T', ' ').slice(0, 19) : '–'
+  return ms > 0 ? `${new Date(ms).toISOString().replace('T', ' ').slice(0, 19)} UTC` : '–'
 }
 
 /**
@@ -74,16 +90,23 @@ export function quoted(argument) {
 }
 
 /**
- * Returns a command of `quorate`. Options are given as an object; `undefined` leaves one out.
+ * Returns a command of `quorate`. Options are given as an object; `undefined` leaves one out, and a list repeats it.
  * @param {string} words The command and its subcommands.
  * @param {string[]} names Paths, keys and other arguments, which may begin with a dash.
- * @param {Record<string, string | true | undefined>} options
+ * @param {Record<string, string | string[] | true | undefined>} options
  */
 export function command(words, names = [], options = {}) {
   const flags = Object.entries(options).flatMap(([name, value]) => {
     if (value === undefined) return []
-    return value === true ? [`--${name}`] : [`--${name}=${quoted(value)}`]
+    return value === true ? [`--${name}`] : [value].flat().map((one) => `--${name}=${quoted(one)}`)
   })
   const guard = names.some((name) => name.startsWith('-')) ? ['--'] : []
   return ['quorate', words, ...flags, ...guard, ...names.map(quoted)].join(' ')
 }
+
+/**
+ * Returns the option that selects an instance, unless it is the recipe's own.
+ * @param {string} recipe
+ * @param {string} instance
+ */
+export const instanceOption = (recipe, instance) => ({ instance: instance === recipe ? undefined : instance })

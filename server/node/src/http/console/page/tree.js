@@ -1,11 +1,12 @@
-// The tree: the children of a znode by pages, its data, stat and ACL, and the changes below it as they happen.
-import { address, change, follow, read } from './api.js'
-import { confirmChange } from './dialogs.js'
+// Data: the children of a znode by pages, its data, stat and ACL, and the changes below it as they happen.
+import { address, link, namespace } from './address.js'
+import { follow } from './api.js'
 import { el, update } from './dom.js'
-import { go } from './main.js'
-import { badge, facts, name, problem, section, table } from './parts.js'
-import { bytes, command, count, readable, time } from './text.js'
+import { badge, button, card, empty, facts, name, nextPage, search, sessionLink, table } from './parts.js'
+import { problem } from './screen.js'
+import { bytes, command, count, time } from './text.js'
 import { valueView } from './value.js'
+import { createChild, deleteZnode, editData, isEditable, join } from './znode-changes.js'
 
 /** Number of children in a page. */
 const PAGE = 200
@@ -19,123 +20,84 @@ const REFRESH = 1000
 /** Time until a stream of changes that has ended is started again, in ms. */
 const RETRY = 2000
 
-/** Text up to this length can be changed here. */
-const EDIT_MAX = 64 * 1024
+/** Matches the znodes of feature flags, with their namespace and their set. */
+const FLAGS = /^(?:\/quorate\/namespaces\/([^/]+))?\/flags(?:\/([^/.][^/]*)$|\/|$)/
 
-/** @param {string} path */
-const parent = (path) => path.slice(0, Math.max(1, path.lastIndexOf('/')))
+const root = () => (namespace() ? `/quorate/namespaces/${namespace()}` : '/')
 
-/** @param {string} path @param {string} child */
-const join = (path, child) => (path === '/' ? `/${child}` : `${path}/${child}`)
+/** @param {string} path @param {import('./address.js').Query} query */
+const znodeLink = (path, query = {}) => link('data', { path, ...query })
 
-/** @param {string} path */
-const link = (path) => address('/console/tree', { path })
-
-/** @param {string} path */
+/**
+ * Returns the names and addresses of the znodes above one.
+ * @param {string} path
+ * @returns {[string, string][]}
+ */
 function crumbs(path) {
-  const names = path === '/' ? [] : path.slice(1).split('/')
-  const links = names.flatMap((part, at) => [
-    ' / ',
-    el('a', { href: link(`/${names.slice(0, at + 1).join('/')}`) }, name(part)),
-  ])
-  return el('p', { class: 'crumbs' }, el('a', { href: link('/') }, 'root'), ...links)
+  if (path === '/') return []
+  const names = path.split('/').slice(0, -1)
+  return names.map((part, at) => [part || 'Data', znodeLink(names.slice(0, at + 1).join('/') || '/')])
 }
 
 /** @param {string} path */
-function search(path) {
-  const input = el('input', {
-    name: 'path',
-    value: path,
-    'aria-label': 'Path',
-    spellcheck: 'false',
-    autocomplete: 'off',
-  })
-  const onsubmit = (/** @type {Event} */ event) => {
-    event.preventDefault()
-    const typed = input.value.trim()
-    go(link(typed.startsWith('/') ? typed.replace(/(.)\/+$/, '$1') : `/${typed}`))
-  }
-  return el('form', { class: 'search', id: `go-${path}`, onsubmit }, input, el('button', { type: 'submit' }, 'Go'))
+function pathInput(path) {
+  const to = (/** @type {string} */ typed) => znodeLink(`/${typed.replace(/^\/|\/+$/g, '')}`)
+  return search({ label: 'Path', value: path, action: 'Go', to })
 }
 
 /** @param {any} listing @param {string} prefix */
 function children({ path, children: names, stats, more, stat }, prefix) {
   const rows = names.map((/** @type {string} */ child, /** @type {number} */ at) => {
     const about = stats[at]
-    const cells = about ? [about.num_children ? count(about.num_children) : '', bytes(about.data_length)] : ['–', '–']
-    return [el('a', { href: link(join(path, child)) }, name(child)), ...cells]
+    const cells = about ? [count(about.num_children), bytes(about.data_length)] : ['–', '–']
+    return [el('a', { href: znodeLink(join(path, child)) }, name(child)), ...cells]
   })
-  const next = more && el('a', { href: address('/console/tree', { path, prefix, after: names.at(-1) }) }, 'Next page')
-  const input = el('input', {
-    name: 'prefix',
-    value: prefix,
-    placeholder: 'beginning of the names',
-    'aria-label': 'Beginning of the names',
-  })
-  const onsubmit = (/** @type {Event} */ event) => {
-    event.preventDefault()
-    go(address('/console/tree', { path, prefix: input.value }))
-  }
-  const filter =
-    stat.num_children > PAGE &&
-    el('form', { class: 'search', id: `filter-${prefix}`, onsubmit }, input, el('button', { type: 'submit' }, 'Filter'))
-  return section(
-    `${count(stat.num_children)} children`,
-    filter,
-    table(['name', 'children', 'data'], rows, 'None on this page.'),
-    el('p', {}, next),
-  )
-}
 
-/** @param {any} node @param {() => void} changed */
-function editor({ path, data, encoding, stat }, changed) {
-  if (encoding === 'base64' || (data ?? '').length > EDIT_MAX) {
-    return el('p', { class: 'quiet' }, 'To change it: ', el('code', {}, command('set', [path], { file: 'FILE' })))
-  }
-  const area = el('textarea', { rows: 6, 'aria-label': 'New data', spellcheck: 'false' })
-  area.value = data ?? ''
-  const onsubmit = (/** @type {Event} */ event) => {
-    event.preventDefault()
-    confirmChange({
-      title: 'Set the data?',
-      about: el(
-        'span',
-        {},
-        'This replaces the data of ',
-        name(path),
-        ' for all clients, unless somebody has changed them meanwhile.',
-      ),
-      command: command('set', [path, area.value.length > 200 ? '-' : area.value], { version: String(stat.version) }),
-      action: 'Set',
-      change: async () => {
-        await change('/v1/set', { path, data: area.value, encoding: 'utf8', version: stat.version })
-        changed()
-      },
-    })
-  }
-  const form = el('form', { onsubmit }, area, el('button', { type: 'submit' }, 'Set …'))
-  return el('details', { id: `edit-${stat.mzxid}-${path}` }, el('summary', {}, 'Change the data'), form)
+  const to = (/** @type {string} */ typed) => znodeLink(path, { prefix: typed })
+  const none = empty('This creates a znode:', command('create', [join(path, 'app'), 'hello']))
+  return card(
+    stat.num_children === 1 ? '1 child' : `${count(stat.num_children)} children`,
+    stat.num_children > PAGE && search({ label: 'Beginning of the names', value: prefix, action: 'Filter', to }),
+    table(['Name', '#Children', '#Data'], rows, stat.num_children > 0 ? 'None on this page.' : none),
+    nextPage(more && znodeLink(path, { prefix, after: names.at(-1) })),
+  )
 }
 
 /** @param {any} stat */
 function statFacts(stat) {
-  const owner = stat.ephemeral_owner === '0' ? 'no' : `of session ${stat.ephemeral_owner}`
   return facts([
-    ['version', stat.version],
-    ['changed', time(stat.mtime_ms)],
-    ['created', time(stat.ctime_ms)],
-    ['ephemeral', owner],
-    ['zxid of the change', stat.mzxid],
-    ['zxid of the creation', stat.czxid],
-    ['version of children', stat.cversion],
-    ['version of the ACL', stat.aversion],
+    ['Version', stat.version],
+    ['Changed', time(stat.mtime_ms)],
+    ['Created', time(stat.ctime_ms)],
+    ['Ephemeral', stat.ephemeral_owner === '0' ? 'no' : ['of session ', sessionLink(stat.ephemeral_owner)]],
+    ['Zxid of the change', stat.mzxid],
+    ['Zxid of the creation', stat.czxid],
+    ['Version of children', stat.cversion],
+    ['Version of the ACL', stat.aversion],
   ])
 }
 
 /** @param {any[]} entries */
 function aclTable(entries) {
   const rows = entries.map(({ scheme, id, permissions }) => [name(`${scheme}:${id}`), permissions])
-  return table(['identity', 'permissions'], rows, 'No entries.')
+  return table(['Identity', 'Permissions'], rows, 'No entries.')
+}
+
+/**
+ * Returns the buttons for a znode. Flags are changed only on their own screen, which checks them.
+ * @param {any} node
+ */
+function buttons(node) {
+  const { path } = node
+  const [isFlags, namespace, set] = FLAGS.exec(path) ?? []
+  if (isFlags) return [el('a', { href: address('flags', { namespace, set }) }, 'Change it on the screen Flags')]
+
+  const parent = crumbs(path).at(-1)?.[1]
+  return [
+    parent && button('Delete', () => deleteZnode(node, parent), { kind: 'danger' }),
+    button('New child', () => createChild(path)),
+    isEditable(node) && button('Edit', () => editData(node), { kind: 'main' }),
+  ]
 }
 
 /** @param {any} change */
@@ -146,7 +108,7 @@ function changeItem({ zxid, kind, path }) {
     {},
     badge(kind, mood),
     ' ',
-    el('a', { href: link(path) }, name(path)),
+    el('a', { href: znodeLink(path) }, name(path)),
     el('span', { class: 'quiet' }, ` zxid ${zxid}`),
   )
 }
@@ -174,10 +136,11 @@ function whileShown(signal) {
   return AbortSignal.any([signal, hidden.signal])
 }
 
-/** @param {import('./main.js').Screen} screen */
+/** @param {import('./screen.js').Screen} screen */
 export function start(screen) {
-  const path = screen.parameter('path') || '/'
-  const [prefix, after] = [screen.parameter('prefix'), screen.parameter('after')]
+  const path = screen.parameter('path') || root()
+  const prefix = screen.parameter('prefix')
+  const after = screen.parameter('after')
   const live = el(
     'ol',
     { class: 'changes', id: 'changes', 'aria-label': 'Changes' },
@@ -218,37 +181,30 @@ export function start(screen) {
   listen()
 
   screen.every(30_000, async () => {
-    const listed = { path, prefix, after, limit: PAGE, stats: true }
     const [node, listing, acl] = await Promise.all([
-      read('/v1/znode', { path }, screen.signal),
-      read('/v1/children', listed, screen.signal),
+      screen.read('/v1/znode', { path }),
+      screen.read('/v1/children', { path, prefix, after, limit: PAGE, stats: true }),
       // The ACL may need another permission than the data.
-      read('/v1/acl', { path }, screen.signal).then(({ acl }) => aclTable(acl), problem),
+      screen.read('/v1/acl', { path }).then(({ acl }) => aclTable(acl), problem),
     ])
 
+    const value = valueView(node.data, node.encoding, `data-${node.stat.mzxid}-${path}`)
+    const byFile = command('set', [path], { file: 'FILE' })
+    const hint = !isEditable(node) && el('p', { class: 'quiet' }, 'To change them: ', el('code', {}, byFile))
+    const content = [
+      card('Data', value, hint),
+      (listing.stat.num_children > 0 || path === root()) && children(listing, prefix),
+    ]
+    const details = [card('Changes here and below', live), card('Stat', statFacts(node.stat)), card('ACL', acl)]
     screen.show(
-      path === '/' ? 'Tree' : path,
-      command('get', [path]),
-      crumbs(path),
-      search(path),
-      el(
-        'div',
-        { class: 'columns' },
-        el('div', {}, children(listing, prefix)),
-        el(
-          'div',
-          {},
-          section(
-            'Data',
-            valueView(node.data, node.encoding, `data-${node.stat.mzxid}-${path}`),
-            editor(node, () => screen.again()),
-          ),
-          section('Changes here and below', live),
-          section('Stat', statFacts(node.stat)),
-          section('ACL', acl),
-        ),
-      ),
-      path !== '/' && el('p', {}, el('a', { href: link(parent(path)) }, `Up to ${readable(parent(path))}`)),
+      {
+        title: path === '/' ? 'Data' : path,
+        crumbs: crumbs(path),
+        buttons: buttons(node),
+        command: command('get', [path]),
+      },
+      pathInput(path),
+      el('div', { class: 'columns' }, el('div', { class: 'stack' }, content), el('div', { class: 'stack' }, details)),
     )
   })
 }

@@ -1,5 +1,6 @@
 // Shows the data of a znode as text, JSON or hexadecimal numbers. Large data are shown in parts.
 import { el } from './dom.js'
+import { parseExactly } from './json-text.js'
 import { bytes, readable } from './text.js'
 
 /** Number of characters of text, or of bytes in hexadecimal form, that are shown at first and added by each click. */
@@ -34,7 +35,7 @@ function hex(data) {
 /** @param {string} text */
 function parsed(text) {
   try {
-    const value = JSON.parse(text)
+    const value = parseExactly(text)
     return typeof value === 'object' && value !== null ? value : undefined
   } catch {
     return undefined

@@ -4,33 +4,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_common::printable;
 use quorate_flags::FlagSet;
 use serde_json::{Map, Value, json};
 use similar::{ChangeTag, TextDiff};
+
+use crate::printable;
 
 /// Unchanged lines that are shown around a change.
 const CONTEXT_LINES: usize = 3;
 
 /// Something that differs: a flag, a shared rule, or the metadata of the set.
 #[derive(Debug, PartialEq)]
-pub(super) struct Difference {
+pub struct Difference {
     /// A flag's name, `$evaluators/NAME`, or `metadata`.
-    pub(super) name: String,
+    pub name: String,
     /// `None`: it is new.
-    pub(super) old: Option<Value>,
+    pub old: Option<Value>,
     /// `None`: it was removed.
-    pub(super) new: Option<Value>,
+    pub new: Option<Value>,
 }
 
 /// The names of flags that differ; of all flags if one of the documents has none that can be read.
-pub(super) fn changed_flags(old: &[u8], new: &[u8]) -> Vec<String> {
+pub fn changed_flags(old: &[u8], new: &[u8]) -> Vec<String> {
     let read = |document| FlagSet::parse(document).unwrap_or_default();
     read(new).changed_since(&read(old))
 }
 
 /// Everything that differs, by name: first flags, then shared rules and metadata.
-pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
+pub fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
     let read =
         |document: &[u8]| serde_json::from_str::<Value>(&quorate_flags::text(document).ok()?).ok();
     let (Some(old_root), Some(new_root)) = (read(old), read(new)) else {
@@ -95,12 +96,12 @@ impl Difference {
     }
 
     /// Returns the difference as JSON, for programs.
-    pub(super) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         json!({"name": self.name, "change": self.kind(), "old": self.old, "new": self.new})
     }
 
     /// Returns the name and the lines that differ, for people.
-    pub(super) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let lines = |value: &Option<Value>| match value {
             None => String::new(),
             Some(Value::String(text)) => text.clone(),

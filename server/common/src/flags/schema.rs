@@ -27,7 +27,7 @@ impl Retrieve for NoOthers {
 /// Reads a schema.
 ///
 /// Errors: why it is invalid.
-pub(crate) fn read(schema: &[u8]) -> Result<Validator, String> {
+pub fn read(schema: &[u8]) -> Result<Validator, String> {
     let text = quorate_flags::text(schema).map_err(|problem| problem.to_string())?;
     let schema = serde_json::from_str(&text).map_err(|error| format!("not valid JSON: {error}"))?;
     jsonschema::options().with_retriever(NoOthers).build(&schema).map_err(|error| {
@@ -39,7 +39,7 @@ pub(crate) fn read(schema: &[u8]) -> Result<Validator, String> {
 }
 
 /// Returns everything in a document that doesn't match a schema, with JSON pointers.
-pub(super) fn problems(schema: &Validator, document: &Value) -> Vec<String> {
+pub fn problems(schema: &Validator, document: &Value) -> Vec<String> {
     let errors = schema.iter_errors(document).take(PROBLEMS_MAX);
     // The message omits the value, which can be as large as the document. The pointer says which
     // value it is.

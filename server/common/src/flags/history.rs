@@ -11,8 +11,7 @@
 //! version. If the command is interrupted in between, nothing has changed for readers, and the next
 //! `set` removes the unused document.
 //!
-//! Not here: whether a document is valid (`core/flags`, `schema.rs`), and what is printed
-//! (`flags.rs`).
+//! Not here: whether a document is valid (`core/flags`, `schema.rs`), and what users see.
 
 use std::collections::BTreeSet;
 
@@ -26,52 +25,73 @@ use quorate_flags::FLAGS_ROOT;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::exit::{Exit, Failure, Outcome};
-
 /// The znode with the histories of all sets. The dot separates it from the sets.
 const HISTORY: &str = "/flags/.history";
 
 /// Znodes that one transaction removes, so that it stays small. The next `set` removes more.
 const REMOVED_AT_ONCE: usize = 500;
 
+/// Why a set can't be read or published. Each text has the next step.
+#[derive(Debug, thiserror::Error)]
+pub enum HistoryError {
+    /// The cluster has refused a request, or hasn't answered.
+    #[error(transparent)]
+    Cluster(#[from] Error),
+    /// The history has no such version.
+    #[error("{0}")]
+    NoVersion(String),
+    /// The parent of all histories is missing, and this client may not create it.
+    #[error("{0}")]
+    NoParent(String),
+    /// The znodes aren't as this module writes them.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+type Outcome<T = ()> = Result<T, HistoryError>;
+
 /// The author, reason and content of a version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub struct Record {
     /// Who published it. `None`: it was found in the cluster, and its author is unknown.
-    pub(super) who: Option<String>,
+    pub who: Option<String>,
     /// Why it was published.
-    pub(super) message: String,
+    pub message: String,
     /// Hash of the document, which is also its name in the history.
-    pub(super) sha256: String,
+    pub sha256: String,
     /// For a rollback: the version that was published again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) rollback_to: Option<u32>,
+    pub rollback_to: Option<u32>,
     /// When the document was changed, in ms since 1970, if that was before it was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) changed_ms: Option<u64>,
+    pub changed_ms: Option<u64>,
 }
 
 /// A version in the history.
 #[derive(Clone, Debug)]
-pub(super) struct Version {
-    pub(super) number: u32,
-    pub(super) record: Record,
+pub struct Version {
+    /// Its number, from 1.
+    pub number: u32,
+    /// Its author, reason and content.
+    pub record: Record,
     /// When it was published, in ms since 1970, by the cluster's clock.
-    pub(super) time_ms: u64,
+    pub time_ms: u64,
 }
 
 /// One state of a flag set.
-pub(super) struct State {
+#[derive(Debug)]
+pub struct State {
     /// The current document. `None`: the set doesn't exist, or was removed.
-    pub(super) document: Option<Node>,
+    pub document: Option<Node>,
     /// The kept versions, oldest first.
-    pub(super) versions: Vec<Version>,
+    pub versions: Vec<Version>,
     /// The JSON Schema.
-    pub(super) schema: Option<Node>,
+    pub schema: Option<Node>,
 }
 
 /// The outcome of a transaction.
-pub(super) enum Commit {
+#[derive(Clone, Copy, Debug)]
+pub enum Commit {
     /// It was committed. Contains the number of the new version.
     Done(u32),
     /// Nothing has changed, because the state is no longer the one that was read.
@@ -79,23 +99,27 @@ pub(super) enum Commit {
 }
 
 /// A flag set in the cluster.
-pub(super) struct Set {
-    pub(super) client: Client,
-    pub(super) name: String,
+#[derive(Debug)]
+pub struct Set {
+    /// The client that reads and writes it. Its namespace decides where `/flags` is.
+    pub client: Client,
+    /// The name of the set.
+    pub name: String,
 }
 
 impl State {
     /// Whether there is a document or a history.
-    pub(super) fn exists(&self) -> bool {
+    pub fn exists(&self) -> bool {
         self.document.is_some() || !self.versions.is_empty()
     }
 
-    pub(super) fn newest(&self) -> Option<&Version> {
+    /// The last version that was published.
+    pub fn newest(&self) -> Option<&Version> {
         self.versions.last()
     }
 
     /// The current document, if it isn't that of the newest version.
-    pub(super) fn unrecorded_document(&self) -> Option<&Node> {
+    pub fn unrecorded_document(&self) -> Option<&Node> {
         let node = self.document.as_ref()?;
         let recorded = match self.newest() {
             Some(newest) => newest.record.sha256 == sha256(node.bytes()),
@@ -106,18 +130,19 @@ impl State {
     }
 
     /// The zxid of the write that created the current document.
-    pub(super) fn written_at(&self) -> Option<Zxid> {
+    pub fn written_at(&self) -> Option<Zxid> {
         self.document.as_ref().map(|node| node.stat.mzxid)
     }
 }
 
 impl Set {
-    pub(super) fn path(&self) -> String {
+    /// Returns the path of the current document.
+    pub fn path(&self) -> String {
         format!("{FLAGS_ROOT}/{}", self.name)
     }
 
     /// Returns the path of the history, or of a part of it.
-    pub(super) fn history(&self, part: &str) -> String {
+    pub fn history(&self, part: &str) -> String {
         format!("{HISTORY}/{}{part}", self.name)
     }
 
@@ -131,8 +156,8 @@ impl Set {
 
     /// Reads the set with its history.
     ///
-    /// Errors: Denied without permission to read both; an invalid record.
-    pub(super) async fn state(&self) -> Outcome<State> {
+    /// Errors: `NoAuth` without permission to read both; an invalid record.
+    pub async fn state(&self) -> Outcome<State> {
         let list = ListChildren {
             path: self.history("/versions"),
             with_stat: true,
@@ -185,7 +210,7 @@ impl Set {
                 "{path}/{} is no record of a version; remove it with `quorate rm`",
                 entry.name
             );
-            return Err(Failure::failed(text));
+            return Err(HistoryError::Invalid(text));
         };
         let record: Record = record;
         Ok(Version { number, time_ms: record.changed_ms.unwrap_or(stat.ctime), record })
@@ -193,18 +218,16 @@ impl Set {
 
     /// Returns the document of a version.
     ///
-    /// Errors: NotFound, with the versions that exist.
-    pub(super) async fn document(&self, versions: &[Version], number: u32) -> Outcome<Bytes> {
+    /// Errors: `NoVersion`, with the versions that exist.
+    pub async fn document(&self, versions: &[Version], number: u32) -> Outcome<Bytes> {
         let Some(version) = versions.iter().find(|version| version.number == number) else {
             let known = match versions {
                 [] => "it has no history".to_owned(),
                 [only] => format!("there is only version {}", only.number),
                 [first, .., last] => format!("there are {} to {}", first.number, last.number),
             };
-            return Err(Failure::new(
-                Exit::NotFound,
-                format!("{} has no version {number}; {known}", self.name),
-            ));
+            let text = format!("{} has no version {number}; {known}", self.name);
+            return Err(HistoryError::NoVersion(text));
         };
         Ok(self
             .client
@@ -219,7 +242,7 @@ impl Set {
     ///
     /// Errors: those of the cluster. Readers then still see the old version, except if the error
     /// says that the outcome is unknown.
-    pub(super) async fn publish(
+    pub async fn publish(
         &self,
         state: &State,
         document: &Bytes,
@@ -258,8 +281,8 @@ impl Set {
         let mut number = state.newest().map_or(0, |newest| newest.number);
         for record in &added {
             number += 1;
-            let json =
-                serde_json::to_vec(record).map_err(|error| Failure::failed(error.to_string()))?;
+            let json = serde_json::to_vec(record)
+                .map_err(|error| HistoryError::Invalid(error.to_string()))?;
             // Another `set` may have removed the document, as no version referred to it yet.
             txn = txn.when(Compare::Exists(self.document_path(&record.sha256)));
             txn = txn.then(step::create(self.version_path(number), json));
@@ -287,7 +310,7 @@ impl Set {
     }
 
     /// Creates the znodes that the history consists of, and those above them.
-    pub(super) async fn create_history(&self) -> Outcome {
+    pub async fn create_history(&self) -> Outcome {
         let folders = || {
             ["", "/documents", "/versions"]
                 .map(|part| step::create_if_absent(self.history(part), ""))
@@ -298,13 +321,10 @@ impl Set {
             // parents.
             Err(error) if error.code() == Code::NoNode => {
                 self.client.ensure_path(HISTORY).await.map_err(|error| match error.code() {
-                    Code::NoAuth => Failure::new(
-                        Exit::Denied,
-                        format!(
-                            "the first flag set of a cluster needs {HISTORY}, which doesn't exist \
+                    Code::NoAuth => HistoryError::NoParent(format!(
+                        "the first flag set of a cluster needs {HISTORY}, which doesn't exist \
                              yet; ask an administrator for `quorate create {HISTORY} --parents`"
-                        ),
-                    ),
+                    )),
                     _ => error.into(),
                 })?;
                 self.client.multi(folders().into()).await?;
@@ -351,7 +371,7 @@ impl Set {
 }
 
 /// Returns the hash under which a document is stored.
-pub(super) fn sha256(document: &[u8]) -> String {
+pub fn sha256(document: &[u8]) -> String {
     hex::encode(Sha256::digest(document))
 }
 
@@ -371,6 +391,6 @@ fn node(answer: Result<Answer, Error>) -> Outcome<Option<Node>> {
     }
 }
 
-fn other_answer() -> Failure {
-    Failure::failed("the server returned an answer of another kind")
+fn other_answer() -> HistoryError {
+    HistoryError::Invalid("the server returned an answer of another kind".into())
 }
