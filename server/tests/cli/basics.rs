@@ -426,6 +426,8 @@ fn free_port() -> String {
 
 fn serve(data: &str, ports: &[String]) -> KilledOnDrop {
     let mut command = Command::new(BINARY);
+    // A node whose data lack them would install them, and wouldn't be ready until then.
+    command.env("QUORATE_RECIPES__STANDARD", "false");
     command.args([
         "serve",
         "--data",

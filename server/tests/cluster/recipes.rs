@@ -395,7 +395,7 @@ async fn rule_21_without_its_component_a_recipe_has_no_methods() {
         .into_iter()
         .map(|instance| instance.name)
         .collect();
-    assert_eq!(names.len(), 8);
+    assert_eq!(names.len(), 9);
 
     for name in &names {
         admin(&cluster).deactivate(name).await.expect("it goes");

@@ -537,8 +537,8 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
     let client = connect(target).await?;
     loop {
         let instances = admin.list_recipes(None).await?.instances;
-        // Only the large session uses the assignment.
-        ensure!(instances.len() == KINDS.len() + 1, "{} instances", instances.len());
+        // Only the large session uses the assignment, and none uses the settings.
+        ensure!(instances.len() == KINDS.len() + 2, "{} instances", instances.len());
         for instance in &instances {
             ensure!(
                 instance.status == "active",
