@@ -27,6 +27,7 @@ pub enum Commands {
     ///
     /// Example: quorate access issuer add shop --key public.pem --issuer https://login.example
     /// --audience quorate
+    #[allow(rustdoc::bare_urls, reason = "the comment is the help of a command")]
     Add {
         /// A name for the issuer, which grants use.
         name: String,

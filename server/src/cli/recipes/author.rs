@@ -93,6 +93,7 @@ pub enum Commands {
     /// TypeScript programs need none: they use client.recipe<typeof myRecipe>("my-recipe").
     ///
     /// Example: quorate recipe stubs --lang py > my_recipe_client.py
+    #[allow(rustdoc::invalid_html_tags, reason = "the comment is the help of a command")]
     Stubs {
         /// The component; by default that of the recipe in this folder.
         file: Option<PathBuf>,
