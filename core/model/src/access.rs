@@ -62,6 +62,10 @@ pub enum Permission {
     Settings,
     /// Getting the values of flags by OFREP, without reading their rules.
     Evaluate,
+    /// Reading and watching the keys of etcd's API that begin with a prefix.
+    ReadKeys,
+    /// Putting and deleting the keys of etcd's API that begin with a prefix.
+    WriteKeys,
 }
 
 impl Permission {
@@ -95,9 +99,12 @@ impl Permission {
     /// Those that the listener for devices knows.
     pub const FOR_DEVICES: [Self; 2] = [Self::Settings, Self::Evaluate];
 
+    /// Those for the keys of etcd's API.
+    pub const FOR_KEYS: [Self; 2] = [Self::ReadKeys, Self::WriteKeys];
+
     /// Returns every permission.
     pub fn each() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain(Self::BY_NAME).chain(Self::FOR_DEVICES)
+        Self::ALL.into_iter().chain(Self::BY_NAME).chain(Self::FOR_DEVICES).chain(Self::FOR_KEYS)
     }
 
     /// Its name, as users write it.
@@ -124,6 +131,8 @@ impl Permission {
             Self::Namespace => "namespace",
             Self::Settings => "settings",
             Self::Evaluate => "evaluate",
+            Self::ReadKeys => "read-keys",
+            Self::WriteKeys => "write-keys",
         }
     }
 
@@ -137,10 +146,15 @@ impl Permission {
         Self::BY_NAME.contains(&self)
     }
 
+    /// Whether it is granted for a prefix of keys.
+    pub fn has_key_prefix(self) -> bool {
+        Self::FOR_KEYS.contains(&self)
+    }
+
     /// Whether it concerns the whole cluster. Such a permission is needed even while grants are not
     /// required.
     pub fn is_administrative(self) -> bool {
-        !self.has_path() && !self.has_name()
+        !self.has_path() && !self.has_name() && !self.has_key_prefix()
     }
 }
 
@@ -172,7 +186,7 @@ pub struct Grant {
     /// What is allowed.
     pub permission: Permission,
     /// A valid path. For a grant by name, the name: `report`, `billing-*` for all names that begin
-    /// like this, or `prod/report` in the namespace `prod`.
+    /// like this, or `prod/report` in the namespace `prod`. For keys, the prefix followed by `*`.
     pub path: String,
 }
 
@@ -184,6 +198,9 @@ impl Grant {
     pub fn new(permission: Permission, path: &str) -> Result<Self, GrantError> {
         if permission.has_name() {
             return Self::by_name(permission, path);
+        }
+        if permission.has_key_prefix() {
+            return Self::for_keys(permission, path);
         }
 
         if permission == Permission::Settings && !path.starts_with('/') && !path.is_empty() {
@@ -199,6 +216,19 @@ impl Grant {
             )));
         }
         Ok(Self { permission, path: path.to_owned() })
+    }
+
+    /// Returns a grant for the keys with a prefix, which may be followed by `*`.
+    fn for_keys(permission: Permission, pattern: &str) -> Result<Self, GrantError> {
+        let prefix = pattern.strip_suffix('*').unwrap_or(pattern);
+        if pattern.is_empty() || prefix.len() > KEY_MAX_BYTES || prefix.contains(char::is_control) {
+            return Err(GrantError(format!(
+                "{pattern:?} is no prefix of keys; expected at most {KEY_MAX_BYTES} bytes without \
+                 control characters, such as {permission}:/registry/, or {permission} alone for all \
+                 keys"
+            )));
+        }
+        Ok(Self { permission, path: format!("{prefix}*") })
     }
 
     /// Returns a grant by name. `/` stands for a name that was left out, and means all names.
@@ -304,8 +334,13 @@ impl FromStr for Grant {
     type Err = GrantError;
 
     fn from_str(text: &str) -> Result<Self, GrantError> {
-        let (permission, path) = text.split_once(':').unwrap_or((text, "/"));
-        Self::new(permission.parse()?, path)
+        if let Some((permission, path)) = text.split_once(':') {
+            return Self::new(permission.parse()?, path);
+        }
+
+        // Not all keys begin with a slash.
+        let permission: Permission = text.parse()?;
+        Self::new(permission, if permission.has_key_prefix() { "*" } else { "/" })
     }
 }
 
@@ -338,6 +373,24 @@ mod tests {
             assert_eq!(text.parse::<Grant>().map(|grant| grant.to_string()).as_deref(), Ok(text));
         }
         assert_eq!("lock".parse::<Grant>(), "lock:*".parse());
+    }
+
+    #[test]
+    fn a_grant_for_keys_names_a_prefix() {
+        let read = |text: &str| text.parse::<Grant>().map(|grant| grant.to_string());
+        for (text, stored) in [
+            ("read-keys", "read-keys:*"),
+            ("read-keys:/", "read-keys:/*"),
+            ("write-keys:/registry//a:b", "write-keys:/registry//a:b*"),
+        ] {
+            assert_eq!(read(text).as_deref(), Ok(stored));
+            assert_eq!(read(stored).as_deref(), Ok(stored));
+        }
+
+        assert!(read(&format!("read-keys:{}", "k".repeat(KEY_MAX_BYTES))).is_ok());
+        for wrong in ["read-keys:", &format!("read-keys:{}", "k".repeat(KEY_MAX_BYTES + 1))] {
+            assert!(read(wrong).expect_err(wrong).to_string().contains("no prefix of keys"));
+        }
     }
 
     #[test]

@@ -26,6 +26,7 @@
 //! | know why no write is applied twice | `znodes/session.rs` |
 //! | follow a call of a recipe | `state/calls.rs`, then [`recipe::Scope`]; [`recipe::Recipes`] is the port to the engine |
 //! | follow the migration of an instance's state | `recipes/migration.rs`, then `state/migration.rs` |
+//! | follow a write of etcd's API | [`keys`], then `state/key_space.rs` |
 //! | know which watches get a change | [`watch`], [`History`] |
 //! | save, send or check a state | [`snapshot`], docs/snapshot-format.md |
 //!
@@ -76,9 +77,9 @@ pub use {command::RecipeOrder, renamed::*};
 pub use {
     state::{
         FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL,
-        FEATURE_LEVEL_ISSUERS, FEATURE_LEVEL_LATEST, FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING,
-        FEATURE_LEVEL_RELEASE_WHEN_FULL, FEATURE_LEVEL_SIGNED_RECIPES, State, StateStats,
-        query::View, snapshot,
+        FEATURE_LEVEL_ISSUERS, FEATURE_LEVEL_KEYS, FEATURE_LEVEL_LATEST, FEATURE_LEVEL_NAMES,
+        FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_RELEASE_WHEN_FULL, FEATURE_LEVEL_SIGNED_RECIPES,
+        State, StateStats, key_rights::ADMINISTRATOR, query::View, snapshot,
     },
     types::{
         access::AccessOrder,
@@ -88,7 +89,7 @@ pub use {
         command::{self, Body, Caller, Command, Origin, RecipeCommand, Stamp},
         config,
         digest::Digest,
-        trust,
+        keys, trust,
     },
     znodes::{
         access::{self, Access},

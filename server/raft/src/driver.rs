@@ -51,6 +51,7 @@ struct Facts {
     log_bytes: u64,
     /// Number of znodes, all of which a snapshot has to write.
     znodes: u64,
+    /// Size of their data, and of the keys with their history, in bytes.
     data_bytes: u64,
     /// Whether hardly anything was applied lately.
     quiet: bool,
@@ -137,7 +138,8 @@ pub(super) async fn run(
             fresh_bytes: bytes - bytes_at_snapshot,
             log_bytes: log.wal.bytes(),
             znodes: published.znodes.load(Ordering::Relaxed),
-            data_bytes: published.data_bytes.load(Ordering::Relaxed),
+            data_bytes: published.data_bytes.load(Ordering::Relaxed)
+                + published.key_bytes.load(Ordering::Relaxed),
             quiet: quiet_periods >= QUIET_PERIODS,
             low: store.disk_space().is_low(),
             shrunk_bytes: length.saturating_sub(snapshots.next_bytes()),

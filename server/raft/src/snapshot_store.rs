@@ -91,7 +91,7 @@ pub(super) const ZNODE_BYTES: u64 = 100;
 /// Returns the approximate size of a state in an uncompressed snapshot, in bytes.
 fn state_bytes(state: &State) -> u64 {
     let stats = state.stats();
-    stats.data_bytes + ZNODE_BYTES * stats.znodes as u64
+    stats.data_bytes + ZNODE_BYTES * stats.znodes as u64 + state.keys().bytes()
 }
 
 impl StoredSnapshot {

@@ -81,7 +81,8 @@ impl Snapshots {
     pub(super) fn next_bytes(&self) -> u64 {
         let znodes = self.published.znodes.load(Relaxed);
         let data_bytes = self.published.data_bytes.load(Relaxed);
-        self.store.next_bytes(data_bytes + ZNODE_BYTES * znodes)
+        let key_bytes = self.published.key_bytes.load(Relaxed);
+        self.store.next_bytes(data_bytes + ZNODE_BYTES * znodes + key_bytes)
     }
 
     /// Writes a snapshot of everything that is applied now.

@@ -73,6 +73,8 @@ pub(super) struct Published {
     pub(super) znodes: AtomicU64,
     /// Total size of their data, in bytes.
     pub(super) data_bytes: AtomicU64,
+    /// Size of the keys with their history, in bytes.
+    pub(super) key_bytes: AtomicU64,
     /// The feature level of the state.
     pub(super) feature_level: AtomicU32,
     pub(super) fatal: watch::Sender<Option<String>>,
@@ -105,6 +107,7 @@ impl Published {
             bytes: AtomicU64::new(0),
             znodes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
+            key_bytes: AtomicU64::new(0),
             feature_level: AtomicU32::new(FEATURE_LEVEL_INITIAL),
             fatal: watch::Sender::new(None),
         })
@@ -373,6 +376,10 @@ impl Applier {
         if let Some(applied) = step(&mut self.state, &mut self.decoder, &*self.recipes, entry)? {
             self.check_cluster()?;
             check_versions(&self.state, &*self.recipes)?;
+            // etcd's API reads keys and permissions from the newest view, without asking for one.
+            if applied.keys.is_some() || applied.access_changed {
+                self.published.request_view();
+            }
             self.deliver.applied(&self.state, applied);
         }
         Ok(())
@@ -396,6 +403,7 @@ impl Applier {
         let stats = self.state.stats();
         self.published.znodes.store(stats.znodes as u64, Ordering::Relaxed);
         self.published.data_bytes.store(stats.data_bytes, Ordering::Relaxed);
+        self.published.key_bytes.store(self.state.keys().bytes(), Ordering::Relaxed);
         self.published.feature_level.store(self.state.feature_level(), Ordering::Release);
         self.published.zxid.store(self.state.last_zxid().0, Ordering::Release);
         self.published.applied.send_replace(last.index);

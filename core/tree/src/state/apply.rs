@@ -86,7 +86,10 @@ impl State {
                     self.meta.zxid_base = self.meta.zxid_base.max(*zxid_base);
                 }
             }
-            Body::Wake => self.wake(&mut context, &mut applied),
+            Body::Wake => {
+                applied.keys = self.free_keys();
+                self.wake(&mut context, &mut applied);
+            }
             Body::Recipe { order, origin } => {
                 let reply = match self.apply_recipe_command(order, &mut context, &mut applied) {
                     Ok(()) => OriginReply::Done,
@@ -112,6 +115,9 @@ impl State {
                 };
                 applied.access_changed = reply == OriginReply::Done;
                 answer(&mut applied, *origin, reply);
+            }
+            Body::Keys { space, command } => {
+                applied.keys = Some(self.apply_to_keys(*space, command, term));
             }
         }
 

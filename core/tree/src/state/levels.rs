@@ -18,14 +18,15 @@ use quorate_model::{
 
 use crate::{
     state::{
-        FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_ISSUERS, FEATURE_LEVEL_NAMES,
-        FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES,
+        FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_ISSUERS, FEATURE_LEVEL_KEYS,
+        FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES,
     },
     types::{
         access::AccessOrder,
         command::{Body, RecipeCommand},
+        keys::KeyCommand,
     },
-    znodes::access::JWT,
+    znodes::access::{ETCD, JWT},
 };
 
 impl Body {
@@ -45,7 +46,19 @@ impl Body {
             Body::Recipe { order, origin: _ } => of_recipe_command(order),
             Body::Config { servers: _, origin: _ } => FEATURE_LEVEL_SIGNED_RECIPES,
             Body::Access { order, by: _, origin: _ } => of_access_change(order),
+            Body::Keys { space: _, command } => of_key_command(command),
         }
+    }
+}
+
+fn of_key_command(command: &KeyCommand) -> u32 {
+    match command {
+        KeyCommand::Write { id: _, caller: _, quota_bytes: _, write: _ }
+        | KeyCommand::Open { node: _, replaces: _, nonce: _ }
+        | KeyCommand::Expire { term: _, leases: _ }
+        | KeyCommand::Renew(_)
+        | KeyCommand::Tick
+        | KeyCommand::Compact(_) => FEATURE_LEVEL_KEYS,
     }
 }
 
@@ -141,6 +154,19 @@ fn of_access_change(order: &AccessOrder) -> u32 {
         AccessOrder::PutIssuer { name: _, issuer: _ }
         | AccessOrder::RemoveIssuer { name: _ }
         | AccessOrder::RenewKeys { name: _, url: _, keys: _ } => FEATURE_LEVEL_ISSUERS,
+        AccessOrder::Grant { to: holder, grants: _ }
+        | AccessOrder::Revoke { from: holder, grants: _ }
+        | AccessOrder::Give { role: _, to: holder }
+        | AccessOrder::Take { role: _, from: holder }
+            if holder.scheme == ETCD =>
+        {
+            FEATURE_LEVEL_KEYS
+        }
+        AccessOrder::Grant { to: _, grants } | AccessOrder::Revoke { from: _, grants }
+            if grants.iter().any(|grant| grant.permission.has_key_prefix()) =>
+        {
+            FEATURE_LEVEL_KEYS
+        }
         // An older node would refuse these with another message.
         AccessOrder::Grant { to: holder, grants: _ }
         | AccessOrder::Revoke { from: holder, grants: _ }
@@ -165,7 +191,9 @@ fn of_access_change(order: &AccessOrder) -> u32 {
 }
 
 fn of_grant(grant: &Grant) -> u32 {
-    if Permission::FOR_DEVICES.contains(&grant.permission) {
+    if grant.permission.has_key_prefix() {
+        FEATURE_LEVEL_KEYS
+    } else if Permission::FOR_DEVICES.contains(&grant.permission) {
         FEATURE_LEVEL_ISSUERS
     } else if grant.permission.has_name() {
         FEATURE_LEVEL_NAMES

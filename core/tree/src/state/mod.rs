@@ -10,6 +10,8 @@
 
 pub(crate) mod apply;
 pub(crate) mod calls;
+pub(crate) mod key_rights;
+mod key_space;
 mod levels;
 mod migration;
 pub(crate) mod query;
@@ -19,7 +21,7 @@ use quorate_model::{Identity, Permissions, SessionId, Zxid, access::Permission, 
 
 use crate::{
     recipes::recipe_state::RecipeState,
-    state::query::View,
+    state::{key_space::KeySpace, query::View},
     types::{
         applied::Verdict,
         config::{CONFIG_PATH, Config},
@@ -68,8 +70,11 @@ pub const FEATURE_LEVEL_NAMES: u32 = 7;
 /// permissions `settings` and `evaluate`.
 pub const FEATURE_LEVEL_ISSUERS: u32 = 8;
 
+/// From this level on, the log may change the keys behind etcd's API ([`crate::Body::Keys`]).
+pub const FEATURE_LEVEL_KEYS: u32 = 9;
+
 /// The highest feature level that this build supports.
-pub const FEATURE_LEVEL_LATEST: u32 = FEATURE_LEVEL_ISSUERS;
+pub const FEATURE_LEVEL_LATEST: u32 = FEATURE_LEVEL_KEYS;
 
 /// The basic facts of the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +127,7 @@ pub struct State {
     pub(crate) history: History,
     pub(crate) recipe_state: RecipeState,
     pub(crate) access: Access,
+    key_space: KeySpace,
     /// A cache; not replicated.
     pub(crate) callers: Callers,
 }
@@ -151,6 +157,7 @@ impl State {
             history: History::new((Zxid(0), 0)),
             recipe_state: RecipeState::default(),
             access: Access::default(),
+            key_space: KeySpace::default(),
             callers: Callers::default(),
         }
     }
@@ -226,6 +233,8 @@ impl State {
 
     fn sum(&self, parts: [Digest; 5]) -> Digest {
         let mut digest = self.meta.term();
+        // The invariants of the keys recompute their own digest.
+        digest.add(self.key_space.digest());
         parts.into_iter().for_each(|part| digest.add(part));
         digest
     }
@@ -240,6 +249,7 @@ impl State {
         self.history.invariants(self.meta.last_zxid)?;
         self.recipe_state.invariants()?;
         self.access.invariants()?;
+        self.keys().invariants()?;
 
         if let Some(orphan) =
             self.recipe_state.owners().find(|owner| self.sessions.get(*owner).is_none())
@@ -343,6 +353,7 @@ impl State {
     /// - All sessions and their ephemerals are gone, so old clients get Lost.
     /// - The history is empty with its horizon at the new base, so old watches get Resync.
     /// - Recipes have hooks waiting that report this to them.
+    /// - Keys that were used are compacted at a revision that is [`limits::ZXID_BASE_STEP`] higher.
     /// - `last_zxid` = `zxid_base` = the greatest zxid seen + [`limits::ZXID_BASE_STEP`]. A log
     ///   that starts again at index 1 gives the next entry base + 1, one that continues at index n
     ///   gives base + n. Either is above every zxid and fencing token ever given, also above those
@@ -361,6 +372,7 @@ impl State {
         let changes = edit.changes;
         self.restart_affected_migrations(&changes, 0);
 
+        self.key_space.rebase(limits::ZXID_BASE_STEP);
         self.sessions = Sessions::default();
         self.history = History::new((Zxid(base), u32::MAX));
         self.meta = Meta { last_zxid: Zxid(base), zxid_base: base, cluster: Some(cluster), ..meta };

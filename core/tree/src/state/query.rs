@@ -12,6 +12,7 @@
 use std::{ops::Bound, sync::Arc};
 
 use bytes::Bytes;
+use quorate_keys::Keys;
 use quorate_model::{
     Acl, Answer, ChildEntry, Code, Identity, ListChildren, Permissions, Read, Refusal, Stat, Zxid,
     access::Permission, limits, path,
@@ -47,6 +48,7 @@ pub struct View {
     pub(crate) sessions: Sessions,
     pub(crate) recipe_state: RecipeState,
     pub(crate) access: Access,
+    keys: Keys,
     pub(crate) tick_ms: u64,
     pub(crate) wall_ms: u64,
 }
@@ -78,6 +80,7 @@ impl View {
             sessions: state.sessions.clone(),
             recipe_state: state.recipe_state.clone(),
             access: state.access.clone(),
+            keys: state.keys().clone(),
             tick_ms: state.tick_ms(),
             wall_ms: state.wall_ms(),
         }
@@ -101,6 +104,11 @@ impl View {
     /// Grants, roles and tokens.
     pub fn access(&self) -> &Access {
         &self.access
+    }
+
+    /// The keys behind etcd's API.
+    pub fn keys(&self) -> &Keys {
+        &self.keys
     }
 
     /// Whether the subject's grants allow reading at a path. The ACL is not checked.

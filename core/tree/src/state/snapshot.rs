@@ -13,6 +13,7 @@
 
 mod block;
 mod content;
+mod key_space;
 
 use std::io;
 
@@ -21,8 +22,11 @@ use quorate_model::Zxid;
 use crate::{state::State, types::digest::Digest};
 use block::{BlockReader, BlockWriter, Trailer};
 
-/// Newest version of the format: with issuers of JWTs. A reader refuses what is newer.
-pub const VERSION: u32 = 5;
+/// Newest version of the format: with the keys of etcd's API. A reader refuses what is newer.
+pub const VERSION: u32 = 6;
+
+/// The version of a state that has issuers of JWTs, and whose keys were never used.
+const VERSION_ISSUERS: u32 = 5;
 
 /// The version of a state that has grants, roles or tokens, and no issuers of JWTs.
 const VERSION_GRANTS: u32 = 4;
@@ -125,7 +129,7 @@ pub fn write(
 }
 
 /// Reads a state and its meta, and checks everything: framing, checksums, order, counts, digest,
-/// and that nothing follows.
+/// and that nothing follows but the padding of `etcdctl snapshot save`.
 ///
 /// Errors: the first thing that is wrong; nothing of the state is returned then.
 pub fn read(input: &mut dyn io::Read) -> Result<(State, Vec<u8>, Info), SnapshotError> {

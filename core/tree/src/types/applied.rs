@@ -14,7 +14,7 @@ use quorate_model::{
 
 use smallvec::SmallVec;
 
-use crate::types::command::Origin;
+use crate::types::{command::Origin, keys::KeyOutcome};
 
 /// One change that an entry made to the tree; also one element of the change history (rules.md 16).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,6 +136,8 @@ pub struct Applied {
     pub access_changed: bool,
     /// The fuel that recipes have used in this entry.
     pub fuel: u64,
+    /// The result for the key space, if the entry concerns it.
+    pub keys: Option<KeyOutcome>,
 }
 
 /// The client that reads or watches, for checks of its permissions.

@@ -19,6 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::types::{
     access::AccessOrder,
     config::Server,
+    keys::KeyCommand,
     recipe::Descriptor,
     trust::{self, Key},
 };
@@ -166,6 +167,13 @@ pub enum Body {
         by: Arc<[Identity]>,
         /// The waiter for the answer.
         origin: Origin,
+    },
+    /// Changes the keys behind etcd's API; only from [`crate::FEATURE_LEVEL_KEYS`] on.
+    Keys {
+        /// The number of the key space: [`crate::keys::KEY_SPACE`].
+        space: u32,
+        /// The change.
+        command: KeyCommand,
     },
 }
 

@@ -7,6 +7,7 @@ pub mod command;
 pub mod config;
 pub(crate) mod digest;
 pub(crate) mod effects;
+pub mod keys;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 pub(crate) mod recipe;

@@ -62,6 +62,9 @@ pub const TOKEN: &str = "token";
 /// The scheme of clients with a JWT.
 pub const JWT: &str = "jwt";
 
+/// The scheme of etcd's users. Only their grants for keys count.
+pub const ETCD: &str = "etcd";
+
 /// Up to this many paths, checking each one is faster than looking up every ancestor.
 const FEW_PATHS: usize = 8;
 
@@ -116,12 +119,23 @@ impl Holding {
             Permission::Namespace => {
                 self.has_exactly(permission, path) || self.has_at(Permission::Admin, "/")
             }
+            _ if permission.has_key_prefix() => {
+                let key = path.strip_suffix('*').unwrap_or(path);
+                self.key_prefixes(permission).any(|prefix| key.starts_with(prefix))
+            }
             _ if permission.has_name() => {
                 self.has_for_name(permission, path)
                     || self.allows(Permission::Call, &instance_root_of(permission, path))
             }
             _ => self.has_at(permission, path) || self.has_by_name(permission, path),
         }
+    }
+
+    /// The prefixes of the keys for which it has a permission.
+    fn key_prefixes(&self, permission: Permission) -> impl Iterator<Item = &str> {
+        // Only `admin` has no `*`, and it is for all keys.
+        let granted = self.grants.iter().filter(move |(_, found)| found.has(permission));
+        granted.map(|(pattern, _)| pattern.strip_suffix('*').unwrap_or_default())
     }
 
     /// Whether a grant by name allows reading, writing or calling at a path.
@@ -389,6 +403,17 @@ impl Access {
     pub fn grants(&self, identities: &[Identity], permission: Permission, path: &str) -> bool {
         identities.iter().any(|identity| identity.scheme == "super")
             || self.holdings(identities).iter().any(|holding| holding.allows(permission, path))
+    }
+
+    /// Returns the prefixes of the keys for which these identities have a permission.
+    pub(crate) fn key_prefixes(
+        &self,
+        identities: &[Identity],
+        permission: Permission,
+    ) -> Vec<String> {
+        let holdings = self.holdings(identities);
+        let prefixes = holdings.iter().flat_map(|holding| holding.key_prefixes(permission));
+        prefixes.map(str::to_owned).collect()
     }
 
     /// Returns the holdings of these identities and of their roles.

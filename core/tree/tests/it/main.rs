@@ -3,4 +3,5 @@
 mod determinism;
 mod grants;
 mod hostile;
+mod keys;
 mod scripts;

@@ -80,7 +80,7 @@ impl Model {
             Body::Wake => {}
             Body::Recipe { .. } => panic!("the model has no recipes"),
             // `grants.rs` tests this with a model of its own.
-            Body::Access { .. } => panic!("the generator creates none"),
+            Body::Access { .. } | Body::Keys { .. } => panic!("the generator creates none"),
             Body::Config { servers, origin } => {
                 let known = self.feature >= 2;
                 if known {

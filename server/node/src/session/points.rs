@@ -36,7 +36,8 @@ impl Points {
         let silent = applied.reply.is_none()
             && applied.changes.is_empty()
             && applied.sessions.is_empty()
-            && applied.origins.is_empty();
+            && applied.origins.is_empty()
+            && applied.keys.is_none();
         silent || applied.zxid.0.is_multiple_of(EVERY_ZXID)
     }
 

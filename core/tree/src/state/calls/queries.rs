@@ -29,10 +29,10 @@ use crate::{
 impl State {
     // ---- for the server
 
-    /// When recipes have something to run, in replicated ms: 0 for now; `None` if no timer or
-    /// deadline is set.
+    /// When recipes have something to run, or compacted keys must be freed, in replicated ms: 0
+    /// for now; `None` if no timer or deadline is set.
     pub fn next_wake(&self) -> Option<u64> {
-        self.recipe_state.next_wake()
+        if self.keys().has_garbage() { Some(0) } else { self.recipe_state.next_wake() }
     }
 
     /// Starts to prepare all components, after a state was loaded.

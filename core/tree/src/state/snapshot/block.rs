@@ -29,6 +29,10 @@ const ZSTD_LEVEL: i32 = 1;
 /// LEB128 of 64 bits.
 const NUMBER_MAX_BYTES: usize = 10;
 
+/// etcd's API pads a backup with zeros to a multiple of this size, and appends a SHA-256.
+const PADDED_TO_BYTES: u64 = 512;
+const PADDING_HASH_BYTES: usize = 32;
+
 /// The content of the trailer, beside the number of blocks.
 pub(super) struct Trailer {
     pub(super) zxid: Zxid,
@@ -356,8 +360,14 @@ impl<'a> BlockReader<'a> {
         if self.at < self.raw.len() || self.next()? {
             return Err(SnapshotError::Content("it has trailing bytes".into()));
         }
-        let mut byte = [0];
-        if self.input.read(&mut byte)? != 0 {
+
+        // The hash after a padding isn't compared: all that it covers has been checked already.
+        let zeros = (self.bytes.next_multiple_of(PADDED_TO_BYTES) - self.bytes) as usize;
+        let mut rest = Vec::new();
+        self.input.take(2 * PADDED_TO_BYTES).read_to_end(&mut rest)?;
+        let is_padding =
+            rest.len() == zeros + PADDING_HASH_BYTES && rest[..zeros].iter().all(|byte| *byte == 0);
+        if !rest.is_empty() && !is_padding {
             return Err(SnapshotError::Trailing);
         }
         self.info.ok_or(SnapshotError::Truncated(self.blocks))

@@ -1,6 +1,6 @@
 //! The content of a snapshot: the facts of the state, its sessions, its znodes, its history, from
-//! version 2 on the records of recipes, and from version 4 on grants, roles and tokens, and
-//! from version 5 on the issuers of JWTs, in this order.
+//! version 2 on the records of recipes, and from version 4 on grants, roles and tokens, from
+//! version 5 on the issuers of JWTs, and from version 6 on the keys (`key_space.rs`), in this order.
 //!
 //! Writing and reading are side by side, field for field. Znodes come in the order of a walk (each
 //! before its children, siblings by name) with their depth and name only, so that the reader builds
@@ -20,8 +20,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    SnapshotError, VERSION, VERSION_FIRST, VERSION_GRANTS, VERSION_MIGRATIONS, VERSION_RECIPES,
+    SnapshotError, VERSION, VERSION_FIRST, VERSION_GRANTS, VERSION_ISSUERS, VERSION_MIGRATIONS,
+    VERSION_RECIPES,
     block::{BlockReader, BlockWriter},
+    key_space,
 };
 use crate::{
     recipes::{
@@ -66,8 +68,11 @@ struct Writer<'a, 'b> {
 
 /// Returns the oldest version of the format that can represent this state.
 pub(super) fn version_of(state: &State) -> u32 {
-    if state.access.issuers().len() > 0 {
+    if state.key_space.is_used() {
         return VERSION;
+    }
+    if state.access.issuers().len() > 0 {
+        return VERSION_ISSUERS;
     }
     if !state.access.is_empty() {
         return VERSION_GRANTS;
@@ -112,7 +117,10 @@ pub(super) fn write(state: &State, version: u32, out: &mut BlockWriter<'_>) -> i
     if version >= 2 {
         writer.recipe_state(&state.recipe_state, version)?;
     }
-    if version >= 4 { writer.access(&state.access, version) } else { Ok(()) }
+    if version >= 4 {
+        writer.access(&state.access, version)?;
+    }
+    if version >= 6 { key_space::write(&state.key_space, out) } else { Ok(()) }
 }
 
 impl Writer<'_, '_> {
@@ -333,6 +341,7 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
         if reader.input.version >= 2 { reader.recipe_state()? } else { RecipeState::default() };
     let access = if reader.input.version >= 4 { reader.access()? } else { Access::default() };
     let Reader { tree, .. } = reader;
+    let key_space = if input.version >= 6 { key_space::read(input)? } else { Default::default() };
 
     recipe_state.invariants().map_err(invalid)?;
     if let Some(orphan) = recipe_state.owners().find(|owner| sessions.get(*owner).is_none()) {
@@ -347,8 +356,9 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
         return Err(invalid(format!("ephemerals of session {orphan}, which is not open")));
     }
 
+    let callers = Callers::default();
     let mut state =
-        State { meta, tree, sessions, history, recipe_state, access, callers: Callers::default() };
+        State { meta, tree, sessions, history, recipe_state, access, key_space, callers };
     state.rebuild_drafts().map_err(invalid)?;
     Ok(state)
 }

@@ -12,7 +12,7 @@ use quorate_model::{
     limits,
 };
 
-use super::{Access, Holding, JWT, Permissions, ROLE, TOKEN, Token, issuer_and_subject};
+use super::{Access, ETCD, Holding, JWT, Permissions, ROLE, TOKEN, Token, issuer_and_subject};
 use crate::{
     types::{
         access::{AccessOrder, NAME_MAX_BYTES, is_name},
@@ -347,6 +347,8 @@ fn canonical(identity: &Identity) -> Result<Identity, Failure> {
             Some((_, subject)) if !subject.is_empty() => Ok(identity.clone()),
             _ => wrong("jwt:ISSUER:SUBJECT, or jwt:ISSUER:* for all its users"),
         },
+        ETCD if !id.is_empty() => Ok(identity.clone()),
+        ETCD => wrong("etcd: and the name of one of etcd's users"),
         "world" if id == "anyone" => Ok(identity.clone()),
         "world" => wrong("world:anyone"),
         ROLE | TOKEN if is_name(id) => Ok(identity.clone()),
