@@ -18,6 +18,10 @@ tls:
 # Clients that may administrate, if there are certificates. The job that creates the cluster is `admin`.
 admins: ["x509:CN=admin"]
 
+# Whether etcd's clients are served on port 2379, with the same certificates as the other clients.
+etcd:
+  enabled: false
+
 # Further settings of the server, as `quorate options` lists them, such as raft.heartbeat_ms: 300
 settings: {}
 

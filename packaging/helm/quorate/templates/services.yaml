@@ -14,6 +14,9 @@ spec:
     - { name: client, port: 2281, targetPort: client }
     - { name: http, port: 9181, targetPort: http }
     - { name: zookeeper, port: 2181, targetPort: zookeeper }
+    {{- if .Values.etcd.enabled }}
+    - { name: etcd, port: 2379, targetPort: etcd }
+    {{- end }}
 ---
 # Gives each pod a name. Nodes must find each other before they are ready.
 apiVersion: v1

@@ -70,6 +70,9 @@ spec:
             - --set=listen.advertise_peer=$(POD).{{ include "quorate.domain" . }}:2381
             - --set=listen.advertise_http=$(POD).{{ include "quorate.domain" . }}:9181
             - --set=listen.http_names={{ include "quorate.httpNames" . }}
+            {{- if .Values.etcd.enabled }}
+            - --etcd-listen=0.0.0.0:2379
+            {{- end }}
             {{- if .Values.tls.secret }}
             - --set=tls.http=true
             - --set=tls.peer.cert=/etc/quorate/node-$(NODE)-peer.crt
@@ -91,6 +94,9 @@ spec:
             - { name: peer, containerPort: 2381 }
             - { name: http, containerPort: 9181 }
             - { name: zookeeper, containerPort: 2181 }
+            {{- if .Values.etcd.enabled }}
+            - { name: etcd, containerPort: 2379 }
+            {{- end }}
           {{- $scheme := ternary "HTTPS" "HTTP" (ne .Values.tls.secret "") }}
           livenessProbe:
             httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
