@@ -12,10 +12,11 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
+use http::{Request, Response};
 use hyper::{
     body::Incoming,
     server::conn::{http1, http2},
-    service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::{
@@ -23,7 +24,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{Peer, Service, authority::AuthorityFilter};
+use crate::{Body, Peer, Service, authority::AuthorityFilter};
 
 /// How a client begins HTTP/2. No method of HTTP/1 begins like that.
 const HTTP2_START: &[u8; 4] = b"PRI ";
@@ -70,12 +71,7 @@ impl Service {
         let is_http2 = start == *HTTP2_START;
         let filter = is_http2.then(AuthorityFilter::new);
         let io = TokioIo::new(Connection { io, unread: start.to_vec(), filter });
-        let service = self.clone();
-        let answer = service_fn(move |request: http::Request<Incoming>| {
-            let service = service.clone();
-            let peer = peer.clone();
-            async move { Ok::<_, Infallible>(service.answer(request, peer).await) }
-        });
+        let answer = Answering { service: self.clone(), peer };
 
         // An error is caused by the client: it disconnected, was too slow, or didn't speak HTTP.
         if is_http2 {
@@ -109,6 +105,24 @@ fn http2_builder() -> http2::Builder<TokioExecutor> {
         .keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(PING_AFTER);
     builder
+}
+
+/// Answers the requests of one connection.
+struct Answering {
+    service: Service,
+    peer: Arc<dyn Peer>,
+}
+
+impl hyper::service::Service<Request<Incoming>> for Answering {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let service = self.service.clone();
+        let peer = self.peer.clone();
+        Box::pin(async move { Ok(service.answer(request, peer).await) })
+    }
 }
 
 trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
