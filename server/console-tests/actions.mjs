@@ -53,6 +53,8 @@ export async function prepare({ run, begin, data }) {
   await eventually(() => shell('settings set notes ann theme dark'))
   await shell('create /shop old')
   await shell('create --parents /old/a/b')
+  await shell('key put /app/colour red')
+  await shell('key put /app/obsolete yes')
   writeFileSync(path.join(data, 'flags.json'), FLAGS)
   await run('flags', 'set', 'shop', path.join(data, 'flags.json'))
 
@@ -250,6 +252,29 @@ const CONFIGURATION = {
     confirm: 'Delete',
     shows: 'ls /',
     lacks: /old/,
+  },
+  'create a key': {
+    screen: 'data?view=keys&prefix=/app/',
+    button: 'New key',
+    inputs: { Key: "/app/it's 100%", Value: '-1' },
+    confirm: 'Create',
+    shows: 'key list /app/',
+    has: /it's 100% /,
+  },
+  'change a key': {
+    screen: 'data?view=keys&key=/app/colour',
+    button: 'Edit',
+    inputs: { Value: 'a $new value' },
+    confirm: 'Set',
+    shows: 'key get /app/colour',
+    has: /a \$new value/,
+  },
+  'delete a key': {
+    screen: 'data?view=keys&key=/app/obsolete',
+    button: 'Delete',
+    confirm: 'Delete',
+    shows: 'key list /app/',
+    lacks: /obsolete/,
   },
 }
 

@@ -49,7 +49,7 @@ impl History {
     }
 
     /// All versions and deletions, the oldest first.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
+    pub(crate) fn versions(&self) -> impl DoubleEndedIterator<Item = &Version> {
         self.older.iter().flat_map(|older| older.iter()).chain([&self.newest])
     }
 

@@ -147,6 +147,16 @@ impl Keys {
         self.index.current(key)
     }
 
+    /// Returns the versions and deletions of a key that can still be read, the newest first.
+    pub fn history(&self, key: &[u8]) -> impl Iterator<Item = &Version> {
+        let history = self.index.get(key);
+        let oldest = history.and_then(|history| history.at(self.boundary()));
+        let first = oldest.map_or(self.boundary(), Version::mod_revision);
+
+        let versions = history.into_iter().flat_map(|history| history.versions().rev());
+        versions.take_while(move |version| version.mod_revision() >= first)
+    }
+
     /// Returns the lease with this id.
     pub fn lease(&self, id: LeaseId) -> Option<&Lease> {
         self.leases.by_id.get(&id)
@@ -155,6 +165,11 @@ impl Keys {
     /// All leases, in the order of their ids.
     pub fn leases(&self) -> impl ExactSizeIterator<Item = (LeaseId, &Lease)> {
         self.leases.by_id.iter().map(|(id, lease)| (*id, lease))
+    }
+
+    /// The leases from this id on.
+    pub fn leases_from(&self, first: LeaseId) -> impl Iterator<Item = (LeaseId, &Lease)> {
+        self.leases.by_id.range(first..).map(|(id, lease)| (*id, lease))
     }
 
     /// Whether the leader has to log ticks.

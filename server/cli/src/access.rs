@@ -68,7 +68,7 @@ pub enum Commands {
 #[derive(Clone, Debug, clap::Args)]
 pub struct GrantArgs {
     /// The identity or role: x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone,
-    /// jwt:ISSUER:SUBJECT, jwt:ISSUER:* or role:NAME.
+    /// etcd:USER, jwt:ISSUER:SUBJECT, jwt:ISSUER:* or role:NAME.
     identity: String,
     /// The permission, such as read, write, call, lock, queue, break, namespace or admin.
     permission: Permission,

@@ -92,7 +92,11 @@ pub async fn connect_to(
     node(connector, host, timeout).await.map(ClusterClient::new)
 }
 
-async fn node(connector: &Arc<dyn Connect>, host: &str, timeout: Duration) -> Outcome<Node> {
+pub(crate) async fn node(
+    connector: &Arc<dyn Connect>,
+    host: &str,
+    timeout: Duration,
+) -> Outcome<Node> {
     let dialling = dial_within(connector.clone(), host.to_owned(), Some(timeout), CONNECT_DEADLINE);
     match tokio::time::timeout(timeout, dialling).await {
         Ok(Ok(node)) => Ok(node),

@@ -330,7 +330,7 @@ async fn read<A>(call: quorate_client::ReadCall<A>, reading: Reading) -> Result<
 }
 
 impl Data {
-    fn read(&self) -> Outcome<Option<Bytes>> {
+    pub(crate) fn read(&self) -> Outcome<Option<Bytes>> {
         read_data(self.data.as_deref(), self.file.as_ref())
     }
 }

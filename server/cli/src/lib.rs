@@ -37,6 +37,7 @@ pub mod files;
 pub mod flags;
 pub mod import;
 pub mod issuers;
+pub mod keys;
 pub mod large_files;
 pub mod namespace;
 pub mod output;

@@ -29,8 +29,8 @@ use output::Output;
 
 pub use quorate_cli::{
     Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export,
-    files, flags, import, large_files, namespace, output, part, quota, session, settings, txn,
-    watch, zkcli,
+    files, flags, import, keys, large_files, namespace, output, part, quota, session, settings,
+    txn, watch, zkcli,
 };
 pub use quorate_tools::{bench, migrate};
 
@@ -88,6 +88,9 @@ pub enum Commands {
     Watch(watch::WatchArgs),
     /// Make several changes in one transaction.
     Txn(txn::TxnArgs),
+    /// Read, write and watch the keys of etcd's API.
+    #[command(subcommand)]
+    Key(keys::Commands),
     /// Show and set the access control list of a znode.
     #[command(subcommand)]
     Acl(acl::Commands),
@@ -156,7 +159,7 @@ pub enum Commands {
     /// Export znodes as files.
     #[command(subcommand)]
     Export(export::Commands),
-    /// Move the data of a running ZooKeeper ensemble into this cluster.
+    /// Move the data of a running ZooKeeper ensemble or etcd into this cluster.
     #[command(subcommand)]
     Migrate(migrate::Commands),
     /// Save, verify and restore backups.
@@ -220,6 +223,7 @@ pub fn run(cli: Cli) -> Outcome {
         Commands::ZkCli(command) => block_on(zkcli::run(&globals, command)),
         Commands::Watch(args) => block_on(watch::run(&globals, args)),
         Commands::Txn(args) => block_on(txn::run(&globals, args)),
+        Commands::Key(command) => block_on(keys::run(&globals, command)),
         Commands::Acl(command) => block_on(acl::run(&globals, command)),
         Commands::Access(command) => block_on(access::run(&globals, command)),
         Commands::Role(command) => block_on(access::run_role(&globals, command)),

@@ -24,6 +24,8 @@ const ALL: &[&str] = &[
     "quorate-tree",
     "quorate-proto",
     "quorate-jute",
+    "quorate-etcd-proto",
+    "quorate-etcd",
     "quorate-client",
     "quorate-binding",
     "quorate-resolver",
@@ -54,7 +56,7 @@ pub(super) const CRATES: &[Crate] = &[
     },
     Crate {
         name: "quorate-tree",
-        internal: &["quorate-model"],
+        internal: &["quorate-keys", "quorate-model"],
         external: Some(&[
             "bytes",
             "crc32c",
@@ -100,6 +102,18 @@ pub(super) const CRATES: &[Crate] = &[
         internal: &["quorate-model"],
         external: Some(&["bytes", "thiserror"]),
         never: &["tokio", "openraft", "wasmtime", "redb"],
+    },
+    Crate {
+        name: "quorate-etcd-proto",
+        internal: &["quorate-keys"],
+        external: None,
+        never: &["tokio", "quorate-tree", "openraft", "wasmtime", "redb"],
+    },
+    Crate {
+        name: "quorate-etcd",
+        internal: &["quorate-etcd-proto", "quorate-keys", "quorate-seam"],
+        external: None,
+        never: NO_NODE,
     },
     Crate {
         name: "quorate-client",
@@ -203,6 +217,8 @@ pub(super) const CRATES: &[Crate] = &[
         internal: &[
             "quorate-client",
             "quorate-common",
+            "quorate-etcd",
+            "quorate-keys",
             "quorate-flags",
             "quorate-jute",
             "quorate-model",
@@ -223,7 +239,9 @@ pub(super) const CRATES: &[Crate] = &[
         internal: &[
             "quorate-client",
             "quorate-common",
+            "quorate-etcd-proto",
             "quorate-flags",
+            "quorate-keys",
             "quorate-model",
             "quorate-proto",
             "quorate-seam",
@@ -236,7 +254,9 @@ pub(super) const CRATES: &[Crate] = &[
         internal: &[
             "quorate-cli",
             "quorate-client",
+            "quorate-etcd-proto",
             "quorate-jute",
+            "quorate-keys",
             "quorate-model",
             "quorate-resolver",
         ],

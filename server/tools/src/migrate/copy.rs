@@ -267,7 +267,7 @@ pub(super) async fn events(source: &mut Source, wait: Duration) -> io::Result<Ve
     Ok(paths)
 }
 
-async fn wait_for_stop_signal() {
+pub(super) async fn wait_for_stop_signal() {
     use tokio::signal::unix::{SignalKind, signal};
     // If no signal handler can be installed, the signals end the process.
     let Ok(mut terminate) = signal(SignalKind::terminate()) else {

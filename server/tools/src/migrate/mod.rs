@@ -15,10 +15,11 @@
 //!
 //! The source is accessed over ZooKeeper's own protocol (`source.rs`) and is only read. Not here:
 //! sessions and their ephemeral znodes (clients create them again), zxids, versions and times of
-//! znodes, sources other than ZooKeeper.
+//! znodes; the migration from etcd (`etcd.rs`).
 
 mod copy;
 mod cutover;
+mod etcd;
 mod pass;
 mod plan;
 mod record;
@@ -35,6 +36,7 @@ use quorate_cli::{
 use quorate_model::path;
 
 use crate::zookeeper;
+pub use etcd::EtcdArgs;
 use record::Record;
 
 /// Paths to show for each kind of finding; the others are counted. JSON output has ten times as
@@ -52,6 +54,14 @@ pub enum Commands {
     ///
     /// Example: quorate migrate zookeeper zk1:2181,zk2:2181 --plan
     Zookeeper(Args),
+    /// Copy the keys of a live etcd, with their revisions and leases. etcd is only read.
+    ///
+    /// First run --copy. Then stop the clients that write, and run --cutover. After an interruption,
+    /// repeat the same command. This cluster's keys must never have been written.
+    ///
+    /// Example: quorate migrate --from-etcd e1:2379 --copy
+    #[command(long_flag = "from-etcd")]
+    Etcd(EtcdArgs),
 }
 
 /// Arguments of `migrate zookeeper`.
@@ -110,7 +120,11 @@ pub struct Args {
 /// Errors: Usage, Unreachable, Denied; Conflict if this cluster has other data, or anything
 /// differs.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
-    let Commands::Zookeeper(args) = command;
+    let args = match command {
+        Commands::Zookeeper(args) => args,
+        Commands::Etcd(args) => return etcd::run(globals, &args).await,
+    };
+
     let job = Job::new(&args)?;
     match (args.plan, args.copy, args.verify) {
         (true, ..) => plan::run(globals, &args, &job).await,

@@ -43,6 +43,7 @@ mod changes;
 mod charts;
 mod client;
 mod flags;
+mod keys;
 mod locks;
 mod page;
 mod partitions;
@@ -122,6 +123,9 @@ fn reads() -> Router<Console> {
         .route("/v1/access/test", get(access::test))
         .route("/v1/audit", get(access::audit))
         .route("/v1/acl", get(znodes::acl))
+        .route("/v1/keys", get(keys::list))
+        .route("/v1/key", get(keys::one))
+        .route("/v1/leases", get(keys::leases))
         .route("/v1/changes", get(changes::changes))
         .route("/v1/history", get(charts::history))
         .route("/v1/sessions", get(sessions::list))
@@ -148,6 +152,8 @@ fn changes() -> Router<Console> {
         .route("/v1/create", post(znodes::create))
         .route("/v1/set", post(znodes::set))
         .route("/v1/delete", post(znodes::delete))
+        .route("/v1/key/put", post(keys::put))
+        .route("/v1/key/delete", post(keys::delete))
         .route("/v1/session/close", post(sessions::close))
         .route("/v1/lock/break", post(locks::break_lock))
         .route("/v1/election/depose", post(locks::depose))

@@ -36,6 +36,8 @@ const ASSETS: &[(&str, &[u8])] = assets![
     "flags.js",
     "icon.svg",
     "json-text.js",
+    "key-changes.js",
+    "keys.js",
     "locks.js",
     "main.js",
     "metrics.js",

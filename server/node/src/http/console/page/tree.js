@@ -2,6 +2,7 @@
 import { address, link, namespace } from './address.js'
 import { follow } from './api.js'
 import { el, update } from './dom.js'
+import { dataTabs, startKeys } from './keys.js'
 import { badge, button, card, empty, facts, name, nextPage, search, sessionLink, table } from './parts.js'
 import { problem } from './screen.js'
 import { bytes, command, count, time } from './text.js'
@@ -138,6 +139,8 @@ function whileShown(signal) {
 
 /** @param {import('./screen.js').Screen} screen */
 export function start(screen) {
+  if (screen.parameter('view')) return startKeys(screen)
+
   const path = screen.parameter('path') || root()
   const prefix = screen.parameter('prefix')
   const after = screen.parameter('after')
@@ -203,6 +206,7 @@ export function start(screen) {
         buttons: buttons(node),
         command: command('get', [path]),
       },
+      path === root() && dataTabs('znodes'),
       pathInput(path),
       el('div', { class: 'columns' }, el('div', { class: 'stack' }, content), el('div', { class: 'stack' }, details)),
     )

@@ -14,7 +14,14 @@ const ARGUMENT_MAX = 200
 export const join = (path, child) => (path === '/' ? `/${child}` : `${path}/${child}`)
 
 /** @param {string} data */
-const argument = (data) => (data.length > ARGUMENT_MAX ? '-' : data)
+export const argument = (data) => (data.length > ARGUMENT_MAX ? '-' : data)
+
+/**
+ * Restores the line breaks of the old text, because a text area turns every one into LF.
+ * @param {string | null} old
+ * @param {string} text
+ */
+export const withBreaksOf = (old, text) => (old?.includes('\r\n') ? text.replace(/\r?\n/g, '\r\n') : text)
 
 /** @param {any} node */
 export const isEditable = ({ data, encoding }) => encoding !== 'base64' && (data ?? '').length <= EDIT_MAX
@@ -38,8 +45,6 @@ export function createChild(parent) {
 
 /** @param {any} node */
 export function editData({ path, data: old, stat: { version } }) {
-  // A text area turns every line break into LF.
-  const withOldBreaks = (/** @type {string} */ text) => (old?.includes('\r\n') ? text.replace(/\r?\n/g, '\r\n') : text)
   confirmChange({
     title: `Set the data of ${path}?`,
     about: 'All clients see the new data. Nothing is written if another client has changed them meanwhile.',
@@ -48,7 +53,7 @@ export function editData({ path, data: old, stat: { version } }) {
     action: 'Set',
     isWide: true,
     change: async ({ data }) => {
-      await change('/v1/set', { path, data: withOldBreaks(data), encoding: 'utf8', version })
+      await change('/v1/set', { path, data: withBreaksOf(old, data), encoding: 'utf8', version })
       return `The data of ${path} are set.`
     },
   })
