@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use quorate_client::{hosts::Target, tls, transport::Tcp};
 use quorate_common::{
     access::LOOPBACK_WARNING,
-    warnings::{RECIPE_INSTANCE, RELEASES_DIFFER},
+    warnings::{KEYS, KEYS_FULL, RECIPE_INSTANCE, RELEASES_DIFFER},
 };
 use quorate_proto::v1;
 use serde_json::{Value, json};
@@ -140,6 +140,7 @@ fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding
     findings.push(check_disks(best));
     findings.push(check_lag(best));
     findings.extend(check_recipes(&statuses));
+    findings.extend(check_keys(&statuses));
     findings.extend(other_warnings(best));
     findings
 }
@@ -275,10 +276,20 @@ fn check_recipes(statuses: &[&v1::StatusReply]) -> Vec<Finding> {
     instances.into_iter().map(|warning| finding("recipes", Verdict::Critical, warning)).collect()
 }
 
+/// Reports the quota of the keys, stuck writes and compactions, and lagging watches.
+fn check_keys(statuses: &[&v1::StatusReply]) -> Vec<Finding> {
+    let convert = |warning: &str| {
+        let verdict =
+            if warning.starts_with(KEYS_FULL) { Verdict::Critical } else { Verdict::Warning };
+        finding("keys", verdict, warning.trim_start_matches(KEYS))
+    };
+    warnings_of_kind(statuses, KEYS).into_iter().map(convert).collect()
+}
+
 /// Returns the warnings of a node that no other check reports.
 fn other_warnings(status: &v1::StatusReply) -> impl Iterator<Item = Finding> {
     let other = status.warnings.iter().filter(|warning| {
-        !warning.starts_with(RELEASES_DIFFER) && !warning.starts_with(RECIPE_INSTANCE)
+        ![RELEASES_DIFFER, RECIPE_INSTANCE, KEYS].iter().any(|kind| warning.starts_with(kind))
     });
     other.map(|warning| match warning.as_str() {
         // This is a choice of the operator and no fault. It must not page anybody after an upgrade.
@@ -355,6 +366,8 @@ mod tests {
         let warned =
             |warning: &str| worst(v1::StatusReply { warnings: vec![warning.into()], ..status() });
         assert_eq!(warned("recipe instance lock is suspended"), (Verdict::Critical, "recipes"));
+        assert_eq!(warned(KEYS), (Verdict::Warning, "keys"));
+        assert_eq!(warned(KEYS_FULL), (Verdict::Critical, "keys"));
         assert_eq!(warned(RELEASES_DIFFER), (Verdict::Warning, "version"));
         assert_eq!(warned(LOOPBACK_WARNING).0, Verdict::Ok);
         assert_eq!(worst(v1::StatusReply::default()), (Verdict::Critical, "quorum"));

@@ -10,3 +10,9 @@ pub const RECIPE_INSTANCE: &str = "recipe instance ";
 /// The beginning of a warning about members with different releases. Their version numbers may be
 /// the same.
 pub const RELEASES_DIFFER: &str = "the members run different releases";
+
+/// The beginning of a warning about the keys of etcd's API.
+pub const KEYS: &str = "keys: ";
+
+/// The beginning of the warning that the keys have reached their quota.
+pub const KEYS_FULL: &str = "keys: the quota";

@@ -50,6 +50,8 @@ pub struct Listen {
     pub http: String,
     /// Address for devices on the internet; empty: disabled.
     pub devices: String,
+    /// Address for etcd's API; empty: disabled.
+    pub etcd: String,
     /// Further names that the Host header of HTTP requests may have.
     pub http_names: Vec<String>,
     /// Whether the HTTP port has the web console.
@@ -63,6 +65,8 @@ pub struct Listen {
     /// Address that `/zookeeper/config` shows; empty: the one that is bound, with the host of the
     /// peer address if it is bound to all addresses.
     pub advertise_zookeeper: String,
+    /// Address that etcd's list of members shows; empty: as for `advertise_zookeeper`.
+    pub advertise_etcd: String,
     /// Whether unencrypted connections from other machines are accepted.
     pub insecure: bool,
     /// Addresses and networks from which other nodes may connect; empty: any.
@@ -210,6 +214,39 @@ impl Default for Devices {
     }
 }
 
+/// Settings of the key space and of etcd's API.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Etcd {
+    /// Maximum size of the keys with their history, in bytes.
+    pub quota_bytes: u64,
+    /// The leader compacts history that is older, in ms; 0: never.
+    pub history: u64,
+    /// Maximum size of a request, in bytes.
+    pub request_bytes: usize,
+    /// Time between two progress notifications of an idle watch, in ms.
+    pub progress_interval: u64,
+    /// History of this age stays when the quota causes a compaction, in ms. Shorter only in tests.
+    #[serde(skip, default = "protected_history_ms")]
+    pub protected_history_ms: u64,
+}
+
+/// A minute, so that clients can finish a list in pages and start a watch after it.
+fn protected_history_ms() -> u64 {
+    60_000
+}
+
+impl Default for Etcd {
+    fn default() -> Self {
+        Self {
+            quota_bytes: 2 << 30,
+            history: 0,
+            request_bytes: 1536 << 10,
+            progress_interval: 5_000,
+            protected_history_ms: protected_history_ms(),
+        }
+    }
+}
+
 /// Settings of traces.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Traces {
@@ -254,6 +291,8 @@ pub struct Config {
     pub limits: Limits,
     /// The ZooKeeper port.
     pub zookeeper: ZooKeeper,
+    /// The key space and etcd's API.
+    pub etcd: Etcd,
     /// Authentication.
     pub auth: Auth,
     /// Access control besides ACLs.

@@ -15,6 +15,7 @@
 pub mod cluster;
 pub mod config;
 pub mod http;
+pub mod keys;
 pub mod metrics;
 pub mod node;
 pub mod protocol;

@@ -12,6 +12,7 @@ mod active;
 pub mod descriptors;
 mod devices;
 pub mod directory;
+mod etcd;
 pub mod identity;
 pub mod offline;
 mod options;
@@ -89,6 +90,7 @@ pub struct NodeContext {
     address: Member,
     zookeeper: Option<String>,
     devices: std::sync::OnceLock<String>,
+    etcd: std::sync::OnceLock<String>,
     tls: Tls,
     peers: Peers,
     service: PeerService,
@@ -221,6 +223,7 @@ impl Node {
             address,
             zookeeper: zookeeper_listener.as_ref().map(|listener| listener.local_addr()),
             devices: std::sync::OnceLock::new(),
+            etcd: std::sync::OnceLock::new(),
             active: ArcSwapOption::empty(),
             meters: Arc::default(),
             tasks: Mutex::new(JoinSet::new()),
@@ -236,6 +239,7 @@ impl Node {
         context.start_audit_and_traces()?;
         context.serve_native(clients).await;
         context.serve_devices().await?;
+        context.serve_etcd().await?;
         if let Some(listener) = zookeeper_listener {
             context.serve_zookeeper(listener);
         }

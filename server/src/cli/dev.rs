@@ -77,7 +77,7 @@ pub struct Args {
     /// temporary.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Use random free ports instead of 2181, 2281, 2381, 9181 and those after them.
+    /// Use random free ports instead of 2181, 2281, 2379, 2381, 9181 and those after them.
     #[arg(long)]
     random_ports: bool,
     /// Read commands from standard input even if it isn't a terminal, and exit at its end. Useful
@@ -276,6 +276,10 @@ impl Dev {
         (1..=self.layout.ports.len()).map(|id| self.address(id, listener)).collect()
     }
 
+    fn etcd_addresses(&self) -> Vec<String> {
+        self.layout.etcd_ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
+    }
+
     fn log(&self, id: usize) -> PathBuf {
         self.dir.join(format!("node-{id}.log"))
     }
@@ -388,6 +392,7 @@ impl Dev {
                 "--zookeeper-listen",
                 &self.address(id, 3),
             ])
+            .args(["--etcd-listen", &self.etcd_addresses()[id - 1]])
             .args([
                 "--set",
                 &format!("node.drain_timeout_ms={DRAIN_MS}"),
@@ -464,6 +469,7 @@ impl Dev {
             let line = json!({
                 "endpoints": endpoints,
                 "zookeeper": self.addresses(3),
+                "etcd": self.etcd_addresses(),
                 "http": self.addresses(2),
                 "pids": pids,
                 "data": self.dir.display().to_string(),
@@ -487,6 +493,7 @@ impl Dev {
         }
 
         text += &format!("\nWeb console: http://{}/\n", self.address(1, 2));
+        text += &format!("etcd's clients: {}\n", self.etcd_addresses().join(","));
         text += "\nIn another terminal:\n\n";
         if let Some(folder) = folder_missing_in_path() {
             let quoted = folder.display().to_string().replace('\'', r"'\''");

@@ -77,6 +77,9 @@ pub struct Args {
     /// Address for ZooKeeper clients; an empty one disables their protocol.
     #[arg(long, value_name = "HOST:PORT")]
     pub zookeeper_listen: Option<String>,
+    /// Address for etcd clients, usually with port 2379; by default there is none.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub etcd_listen: Option<String>,
     /// Address for health checks, metrics and the JSON API.
     #[arg(long, value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
@@ -120,6 +123,7 @@ impl Args {
             ("listen.client", "--listen", self.listen.clone()),
             ("listen.peer", "--peer-listen", self.peer_listen.clone()),
             ("listen.zookeeper", "--zookeeper-listen", self.zookeeper_listen.clone()),
+            ("listen.etcd", "--etcd-listen", self.etcd_listen.clone()),
             ("listen.http", "--http-listen", self.http_listen.clone()),
             ("listen.insecure", "--insecure", self.insecure.then(|| "true".to_owned())),
         ];
@@ -324,8 +328,9 @@ fn start_failure(config: &Config, error: StartError) -> Failure {
     match error {
         StartError::Unusable(text) => {
             let listen = &config.listen;
-            let addresses = [&listen.client, &listen.peer, &listen.zookeeper];
-            let occupied = addresses.into_iter().find(|at| text.contains(at.as_str()));
+            let addresses = [&listen.client, &listen.peer, &listen.zookeeper, &listen.etcd];
+            let occupied =
+                addresses.into_iter().find(|at| !at.is_empty() && text.contains(at.as_str()));
             Failure::usage(match occupied.filter(|_| text.contains("cannot be bound")) {
                 Some(address) => ports::with_holder(text, address),
                 None => text,

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use quorate_common::meters::{Bound, Meters, Op, Outcome, Proto};
 use quorate_model::Code;
 use quorate_node::{
-    metrics::{self, Numbers},
+    metrics::{self, KeyNumbers, Numbers},
     recipes::{
         backlogs::{Backlogs, LockCount, QueueCount},
         partitions::GroupCount,
@@ -91,6 +91,7 @@ fn page_with_every_metric() -> String {
             is_incomplete: false,
         },
         failing_recipes: vec![metrics::FailingRecipe::default()],
+        keys: KeyNumbers { requests: vec![(("Range", 0), 5)], ..KeyNumbers::default() },
         ..Numbers::default()
     };
 

@@ -58,6 +58,7 @@ const MODULES: &[Module] = &[
         place: "cluster/",
         may: &[
             "http::flags::SyncService",
+            "keys::Mount",
             "node",
             "protocol::zookeeper",
             "recent_log",
@@ -68,6 +69,12 @@ const MODULES: &[Module] = &[
             "session::registry",
             "session::tokens",
         ],
+        never: &["quorate_client", "redb"],
+    },
+    // Connects the services of etcd's API with consensus and the cluster's administration.
+    Module {
+        place: "keys/",
+        may: &["cluster", "node", "replication", "session::tokens"],
         never: &["quorate_client", "redb"],
     },
     Module {

@@ -1,9 +1,9 @@
 //! The writers of the key space: a write runs once, and old incarnations and terms have no effect.
 
-use quorate_keys::{Caller, Write};
+use quorate_keys::{Caller, Operation, PutRequest, Txn, Write};
 use quorate_model::{NodeId, Zxid};
 use quorate_tree::{
-    Body, Command, FEATURE_LEVEL_KEYS, Origin, Stamp, State,
+    Body, Command, FEATURE_LEVEL_KEYS, Origin, Stamp, State, command,
     keys::{KEY_SPACE, KeyCommand, KeyOutcome, KeyWriteId},
     recipe::NoRecipes,
     snapshot,
@@ -80,4 +80,49 @@ fn an_expiry_of_another_term_or_grant_is_void() {
 #[test]
 fn nothing_happens_below_the_feature_level() {
     assert_eq!(open(&mut State::new(), Zxid(0)), Zxid(0));
+}
+
+/// Logs are read by later releases, and members with different releases compare their digests.
+#[test]
+fn the_bytes_of_commands_and_the_digest_are_frozen() {
+    let put = PutRequest { key: "k".into(), value: "v".into(), lease: 1, ..PutRequest::default() };
+    let write = |number, write| KeyCommand::Write {
+        id: KeyWriteId { node: NODE, incarnation: Zxid(2), number },
+        caller: Caller::default(),
+        quota_bytes: 1 << 20,
+        write,
+    };
+    let commands = [
+        KeyCommand::Open { node: NODE, replaces: Zxid(0), nonce: 9 },
+        write(1, Write::Grant { id: 1, ttl: 100 }),
+        write(2, Write::Txn(Txn::of(Operation::Put(put)))),
+        KeyCommand::Tick,
+        KeyCommand::Renew(vec![(1, Zxid(3))]),
+        KeyCommand::Expire { term: TERM, leases: vec![(2, Zxid(3))] },
+        KeyCommand::Compact(2),
+    ];
+
+    let mut state = capable();
+    let mut encoded = Vec::new();
+    for command in commands {
+        let bytes =
+            command::encode_body(&Body::Keys { space: KEY_SPACE, command: command.clone() });
+        encoded.push(hex::encode(&bytes[command::HEADER_BYTES..]));
+        run(&mut state, command);
+    }
+
+    encoded.push(state.digest().to_string());
+    assert_eq!(
+        encoded,
+        [
+            "0d0001010009",
+            "0d00000102010000008080400202c801",
+            "0d000001020200000080804000000101016b01760200000000",
+            "0d0004",
+            "0d0003010203",
+            "0d000203010403",
+            "0d000504",
+            "05869b909934d3f5b82f8320a376e2a5"
+        ]
+    );
 }

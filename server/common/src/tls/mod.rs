@@ -119,6 +119,8 @@ pub enum ApplicationProtocol {
     Http1,
     /// ZooKeeper's own protocol, which clients do not announce in the handshake.
     ZooKeeper,
+    /// etcd's API: gRPC, and JSON over either version of HTTP.
+    Etcd,
 }
 
 /// An accepted connection, after the handshake if it uses TLS.
@@ -158,6 +160,7 @@ struct Loaded {
     certificate: Certificate,
     http2: Arc<ServerConfig>,
     http1: Arc<ServerConfig>,
+    any_http: Arc<ServerConfig>,
     plain: Arc<ServerConfig>,
     /// Verifies certificates of clients, if they are requested.
     clients: Option<Arc<dyn ClientCertVerifier>>,
@@ -342,17 +345,18 @@ impl Files {
         };
 
         let plain = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(pair.certified)));
-        let with_protocol = |name: &[u8]| {
+        let with_protocols = |names: &[&[u8]]| {
             let mut config = plain.clone();
-            config.alpn_protocols = vec![name.to_vec()];
+            config.alpn_protocols = names.iter().map(|name| name.to_vec()).collect();
             Arc::new(config)
         };
 
         Ok(Loaded {
             fingerprint: files::fingerprint(&[cert, key, ca, crl]),
             certificate: pair.facts,
-            http2: with_protocol(b"h2"),
-            http1: with_protocol(b"http/1.1"),
+            http2: with_protocols(&[b"h2"]),
+            http1: with_protocols(&[b"http/1.1"]),
+            any_http: with_protocols(&[b"h2", b"http/1.1"]),
             plain: Arc::new(plain),
             clients,
             trusted: Mutex::default(),
@@ -539,6 +543,7 @@ impl TlsEndpoint {
             ApplicationProtocol::Http2 => &loaded.http2,
             ApplicationProtocol::Http1 => &loaded.http1,
             ApplicationProtocol::ZooKeeper => &loaded.plain,
+            ApplicationProtocol::Etcd => &loaded.any_http,
         };
         let stream = match TlsAcceptor::from(config.clone()).accept(stream).into_fallible().await {
             Ok(stream) => stream,

@@ -54,6 +54,34 @@ pub const CLIENT_ADDRESSES: u32 = 112;
 /// Asks the leader for its warnings about groups without a plan. Answered with a `Vec<String>`.
 pub const PLAN_FAILURES: u32 = 113;
 
+/// Asks the leader about leases: `Vec<LeaseRequest>`, answered with [`LeaseAnswers`].
+pub const LEASES: u32 = 114;
+
+/// Asks for the node's row in etcd's list of members. Answered with [`EtcdMember`].
+pub const ETCD_MEMBER: u32 = 115;
+
+/// One request of [`LEASES`], with the id of its lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseRequest {
+    /// Renews the lease, and asks for its TTL.
+    Renew(i64),
+    /// Asks how long the lease has left.
+    SecondsLeft(i64),
+}
+
+/// The seconds for each request, or `None` for a lease that has ended. `None` altogether if the
+/// node can't confirm that it leads.
+pub type LeaseAnswers = Option<Vec<Option<i64>>>;
+
+/// The answer to [`ETCD_MEMBER`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EtcdMember {
+    /// The node's name in its configuration; may be empty.
+    pub name: String,
+    /// The URL of its etcd port, if it has one.
+    pub url: Option<String>,
+}
+
 /// The content of [`ADDRESS_REPORT`]: only the member itself may send it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressReport {

@@ -124,6 +124,9 @@ impl Config {
         if !listen.zookeeper.is_empty() {
             listeners.push(("listen.zookeeper", &listen.zookeeper));
         }
+        if !listen.etcd.is_empty() {
+            listeners.push(("listen.etcd", &listen.etcd));
+        }
 
         for (at, (name, address)) in listeners.iter().enumerate() {
             if !listen.insecure && !is_loopback(address) && !self.encrypted(name) {
@@ -200,7 +203,7 @@ impl Config {
     /// says that the network is trusted.
     pub fn administrators(&self) -> Administrators {
         let listen = &self.listen;
-        let reached = [&listen.client, &listen.peer, &listen.zookeeper, &listen.http];
+        let reached = [&listen.client, &listen.peer, &listen.zookeeper, &listen.etcd, &listen.http];
         let is_local = reached.iter().all(|address| address.is_empty() || is_loopback(address));
         let superuser = (!self.auth.super_digest.is_empty())
             .then(|| Identity::new("digest", &self.auth.super_digest));

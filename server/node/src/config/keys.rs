@@ -113,6 +113,12 @@ pub const KEYS: &[Key] = &[
         "port for ZooKeeper's clients; empty: off",
     ),
     key(
+        "listen.etcd",
+        Kind::Advertised,
+        "",
+        "port for etcd's clients, usually 2379, with the certificates of tls.client; empty: off",
+    ),
+    key(
         "listen.http",
         Kind::Address,
         "127.0.0.1:9181",
@@ -161,6 +167,12 @@ pub const KEYS: &[Key] = &[
         Kind::Advertised,
         "",
         "address of this node in /zookeeper/config, for ZooKeeper's clients; set it behind NAT",
+    ),
+    key(
+        "listen.advertise_etcd",
+        Kind::Advertised,
+        "",
+        "address of this node in etcd's list of members; set it behind NAT",
     ),
     key(
         "listen.insecure",
@@ -362,6 +374,31 @@ pub const KEYS: &[Key] = &[
         "false",
         "allow ZooKeeper's clients to change the members by reconfig, if they have the permission \
          (reconfigEnabled)",
+    ),
+    key(
+        "etcd.quota_bytes",
+        bytes(MIB, 1024 * GIB),
+        "2GiB",
+        "memory for keys and their history; from 80 % on, old history is compacted, and at the \
+         limit puts are refused. The same on every node",
+    ),
+    key(
+        "etcd.history",
+        ms(0, 30 * 86_400_000),
+        "0",
+        "age from which the history of keys is compacted; 0: only clients and the quota compact it",
+    ),
+    key(
+        "etcd.request_bytes",
+        bytes(KIB, 4 * MIB),
+        "1536KiB",
+        "largest request of an etcd client (--max-request-bytes)",
+    ),
+    key(
+        "etcd.progress_interval",
+        ms(100, 3_600_000),
+        "5000",
+        "time between two progress notifications for idle watches that ask for them",
     ),
     key(
         "auth.super_digest",

@@ -131,7 +131,7 @@ struct NodeMetrics(Option<Numbers>, Arc<Meters>);
 
 /// One histogram as the encoder needs it: upper bounds in seconds or bytes, each with the count
 /// since the bound before.
-struct HistogramValues {
+pub(super) struct HistogramValues {
     sum: f64,
     count: u64,
     buckets: Vec<(f64, u64)>,
@@ -154,11 +154,11 @@ impl HistogramValues {
 
     /// A histogram in seconds of a distribution in microseconds. Everything below 16 us is in the
     /// first bucket.
-    fn seconds(read: &Distribution) -> Self {
+    pub(super) fn seconds(read: &Distribution) -> Self {
         Self::new(read, 1e-6, 4)
     }
 
-    fn encode(&self, mut out: MetricEncoder<'_>) -> fmt::Result {
+    pub(super) fn encode(&self, mut out: MetricEncoder<'_>) -> fmt::Result {
         out.encode_histogram::<NoLabelSet>(self.sum, self.count, &self.buckets, None)
     }
 }
@@ -177,13 +177,14 @@ impl Collector for NodeMetrics {
         encode_failing_recipes(&mut out, &now.failing_recipes)?;
         encode_groups(&mut out, now)?;
         encode_backlogs(&mut out, &now.backlogs)?;
+        super::keys::encode(&mut out, &now.keys)?;
         encode_counters(&mut out, now, meters)?;
         encode_histograms(&mut out, now, meters)?;
         encode_requests(&mut out, meters)
     }
 }
 
-fn encode_gauge(
+pub(super) fn encode_gauge(
     out: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,

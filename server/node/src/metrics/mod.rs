@@ -5,8 +5,10 @@
 //! (`server/common/src/counters.rs`).
 
 mod export;
+mod keys;
 
 pub use export::{encode, to_text_format};
+pub use keys::KeyNumbers;
 use quorate_common::counters::Distribution;
 
 use crate::recipes::{backlogs::Backlogs, partitions::GroupCount};
@@ -82,6 +84,8 @@ pub struct Numbers {
     pub backlogs: Backlogs,
     /// Recipe instances that are suspended or degraded.
     pub failing_recipes: Vec<FailingRecipe>,
+    /// The keys behind etcd's API.
+    pub keys: KeyNumbers,
 }
 
 /// A recipe instance that doesn't answer calls.

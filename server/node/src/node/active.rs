@@ -27,6 +27,7 @@ use crate::{
         membership::{self, members::Admission},
     },
     http::{flags::Sets, settings},
+    keys::{self, KeyService},
     node::identity::Identity,
     protocol::{
         AdapterServices,
@@ -75,6 +76,8 @@ pub struct Active {
     pub native: Native,
     /// The ZooKeeper adapter.
     pub zookeeper: Arc<ZooKeeperService>,
+    /// The keys and etcd's API.
+    pub keys: KeyService,
     /// Client connections and sessions.
     pub registry: Arc<Registry>,
     /// Watches.
@@ -184,6 +187,9 @@ impl NodeContext {
             channels,
         } = self.create_write_path(node)?;
         let waiting = delivery.waiting();
+        let lease_ms = self.options.timing.election_max_ms;
+        let (delivery, key_results) =
+            keys::with_keys(delivery, node, self.seams.clock.clone(), lease_ms);
 
         // Steps 6 to 8: log, replication, apply.
         let recipes = self.start_engine()?;
@@ -198,14 +204,13 @@ impl NodeContext {
         let queries = Queries::spawn(lanes, recipes.clone()).map_err(no_thread("queries"))?;
         let (reads, read_queues) = Reads::new(reader.clone(), queries);
         let planner = Planner::spawn(lanes, recipes).map_err(no_thread("the planner"))?;
-        let lease = Duration::from_millis(self.options.timing.election_max_ms);
         let relay = Arc::new(Relay::new(
             node,
             handle.clone(),
             expiry.clone(),
             registry.clone(),
             contact,
-            lease,
+            Duration::from_millis(lease_ms),
         ));
 
         // Steps 3 and 11: the protocol adapters.
@@ -224,6 +229,8 @@ impl NodeContext {
         let zookeeper = self.create_zookeeper_adapter(services.clone());
 
         let flags = Arc::new(Sets::new(&self, reader.clone(), flag_changes, closing.clone()));
+        let consensus = keys::Consensus::new(&handle, &reader, registry.proposer(), &stamper);
+        let (keys, key_tasks) = KeyService::new(&self, consensus, key_results, closing.clone());
 
         let active = Active {
             identity,
@@ -235,6 +242,7 @@ impl NodeContext {
             last_key_fetch: issuers::LastFetch::default(),
             native,
             zookeeper,
+            keys,
             registry,
             watches,
             stamper,
@@ -252,7 +260,8 @@ impl NodeContext {
             closing,
             tasks: Mutex::default(),
         };
-        let mut tasks = JoinSet::new();
+        let mut tasks: JoinSet<()> =
+            key_tasks.into_iter().map(|task| self.fail_on_panic(task)).collect();
         self.spawn_request_tasks(&mut tasks, &active, services, channels, read_queues);
         self.spawn_maintenance_tasks(&mut tasks, &active, planner);
         *active.tasks.lock() = tasks;
@@ -367,7 +376,7 @@ impl NodeContext {
     async fn open_consensus(
         &self,
         identity: &Identity,
-        delivery: Delivery,
+        deliver: Box<dyn raft::Deliver>,
         recipes: Arc<dyn quorate_tree::recipe::Recipes>,
     ) -> Result<raft::Handle, StartError> {
         let handle = raft::open(raft::Options {
@@ -380,7 +389,7 @@ impl NodeContext {
             log_lane: self.seams.lanes.clone(),
             apply_lane: self.seams.lanes.clone(),
             background_lane: self.seams.lanes.clone(),
-            deliver: Box::new(delivery),
+            deliver,
             recipes,
             timing: self.options.timing,
             snapshots: self.options.snapshots,

@@ -59,6 +59,12 @@ pub struct NodeOptions {
     pub listen_devices: String,
     /// Limits and options of that listener.
     pub devices: config::Devices,
+    /// `host:port` to listen on for etcd's clients; empty: disabled.
+    pub listen_etcd: String,
+    /// Address that etcd's list of members shows; empty: as for `advertise_zookeeper`.
+    pub advertise_etcd: String,
+    /// Limits of the key space and of etcd's API.
+    pub etcd: config::Etcd,
     /// Limits and options of the ZooKeeper listener.
     pub zookeeper: zookeeper::Settings,
     /// The digest identity of the super user, to whom no ACL applies; `None`: there is none.
@@ -143,6 +149,9 @@ impl NodeOptions {
             listen_zookeeper: String::new(),
             listen_devices: String::new(),
             devices: config::Devices::default(),
+            listen_etcd: String::new(),
+            advertise_etcd: String::new(),
+            etcd: config::Etcd::default(),
             zookeeper: zookeeper::Settings::default(),
             superuser: None,
             administrators: Administrators {
@@ -195,6 +204,9 @@ impl From<&Config> for NodeOptions {
             listen_zookeeper: listen.zookeeper.clone(),
             listen_devices: listen.devices.clone(),
             devices: config.devices.clone(),
+            listen_etcd: listen.etcd.clone(),
+            advertise_etcd: listen.advertise_etcd.clone(),
+            etcd: config.etcd.clone(),
             zookeeper: zookeeper_settings(&config.zookeeper),
             superuser: (!auth.super_digest.is_empty())
                 .then(|| quorate_model::Identity::new("digest", &auth.super_digest)),
@@ -260,6 +272,7 @@ fn plain_text_warnings(config: &Config) -> Vec<String> {
         ("client", &listen.client),
         ("peer", &listen.peer),
         ("zookeeper", &listen.zookeeper),
+        ("etcd", &listen.etcd),
         ("http", &listen.http),
     ];
     for (name, address) in listeners {

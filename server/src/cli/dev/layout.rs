@@ -22,12 +22,21 @@ use crate::cli::ports;
 /// next higher ones.
 const FIRST_PORTS: [u16; 4] = [2281, 2381, 9181, 2181];
 
+/// The port of node 1 for etcd's clients.
+const FIRST_ETCD_PORT: u16 = 2379;
+
+/// The distance to that of the next node. With 1, node 3 would get the peer port of node 1.
+const ETCD_PORT_STEP: u16 = 100;
+
 /// Saved beside the data, because the nodes know each other by these addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Layout {
     pub(super) initialised: bool,
     /// For each node the ports for clients, peers, HTTP and ZooKeeper's clients.
     pub(super) ports: Vec<[u16; 4]>,
+    /// For each node the port for etcd's clients. Older releases have saved none.
+    #[serde(default)]
+    pub(super) etcd_ports: Vec<u16>,
 }
 
 pub(super) fn layout_file(dir: &Path) -> PathBuf {
@@ -37,7 +46,7 @@ pub(super) fn layout_file(dir: &Path) -> PathBuf {
 /// Returns the layout of the existing data, or a new one on free ports.
 pub(super) fn load_or_create_layout(globals: &Globals, args: &Args, dir: &Path) -> Outcome<Layout> {
     let file = layout_file(dir);
-    let layout = match fs::read(&file) {
+    let mut layout = match fs::read(&file) {
         Ok(text) => {
             let layout: Layout = serde_json::from_slice(&text).map_err(|error| {
                 Failure::usage(format!(
@@ -65,15 +74,23 @@ pub(super) fn load_or_create_layout(globals: &Globals, args: &Args, dir: &Path) 
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let nodes = args.nodes.unwrap_or(3);
             let ports = if args.random_ports { random_ports(nodes)? } else { default_ports(nodes) };
-            let layout = Layout { initialised: false, ports };
-            save(dir, &layout)?;
-            layout
+            Layout { initialised: false, ports, etcd_ports: Vec::new() }
         }
         Err(error) => return Err(Failure::usage(format!("{}: {error}", file.display()))),
     };
 
+    if layout.etcd_ports.len() != layout.ports.len() {
+        layout.etcd_ports = if has_default_ports(&layout) && !args.random_ports {
+            let nodes = (0..).take(layout.ports.len());
+            nodes.map(|node: u16| FIRST_ETCD_PORT + ETCD_PORT_STEP * node).collect()
+        } else {
+            free_ports(layout.ports.len())?
+        };
+        save(dir, &layout)?;
+    }
+
     // A port that is taken gets a better message here than in the log of a node.
-    for &port in layout.ports.iter().flatten() {
+    for &port in layout.ports.iter().flatten().chain(&layout.etcd_ports) {
         if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
             let in_use = error.kind() == io::ErrorKind::AddrInUse;
             let by = ports::used_by_suffix(port);
@@ -158,7 +175,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let occupied = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
         let port = occupied.local_addr().expect("bound").port();
-        save(dir.path(), &Layout { initialised: false, ports: vec![[port; 4]] }).expect("written");
+        let layout = Layout { initialised: false, ports: vec![[port; 4]], etcd_ports: vec![port] };
+        save(dir.path(), &layout).expect("written");
         let failure =
             load_or_create_layout(&globals(), &args(None, false), dir.path()).expect_err("taken");
         assert_eq!(failure.exit, Exit::Usage);

@@ -1,6 +1,6 @@
 //! The content of a snapshot: the facts of the state, its sessions, its znodes, its history, from
 //! version 2 on the records of recipes, and from version 4 on grants, roles and tokens, from
-//! version 5 on the issuers of JWTs, and from version 6 on the keys (`key_space.rs`), in this order.
+//! version 5 on the issuers of JWTs, and from version 6 on the keys, in this order.
 //!
 //! Writing and reading are side by side, field for field. Znodes come in the order of a walk (each
 //! before its children, siblings by name) with their depth and name only, so that the reader builds

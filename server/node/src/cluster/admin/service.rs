@@ -24,6 +24,7 @@ use crate::{
         wire::{self, Promise},
     },
     http::flags::SyncService,
+    keys::Mount,
     node::{Active, NodeContext},
     replication::{leader::read_state, peer},
 };
@@ -99,6 +100,12 @@ impl PeerCalls {
                     &sessions,
                 )))
             }
+            wire::LEASES => {
+                let requests: Vec<wire::LeaseRequest> = wire::decode(&data)?;
+                let active = context.require_active()?;
+                Ok(wire::encode(&active.keys.answer_about_leases(&requests).await))
+            }
+            wire::ETCD_MEMBER => Ok(wire::encode(&context.etcd_member())),
             wire::STATUS => Ok(wire::encode(&node_status(&*context.require_active()?).await?)),
             other => Err(RequestError::new(
                 Code::Unimplemented,
@@ -171,7 +178,7 @@ pub(crate) fn about<T>(reply: T, text: impl Into<String>) -> Response<T> {
 }
 
 /// Serves gRPC on the client port until the node closes: sessions of clients in other languages,
-/// administration, reflection.
+/// administration, etcd's services, reflection.
 pub async fn serve_clients(
     context: Arc<NodeContext>,
     incoming: impl Stream<Item = io::Result<Accepted>>,
@@ -183,6 +190,7 @@ pub async fn serve_clients(
 
     let services = ClientServices { context: context.clone() };
     let guarded = context.clone();
+    let mounted = context.clone();
     let sessions = v1::session_server::SessionServer::new(services.clone())
         .max_decoding_message_size(quorate_proto::CLIENT_FRAME_MAX_BYTES)
         .max_encoding_message_size(usize::MAX);
@@ -197,8 +205,9 @@ pub async fn serve_clients(
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
         .http2_max_pending_accept_reset_streams(Some(20))
         .max_concurrent_streams(Some(256))
-        .layer(tower::layer::layer_fn(move |service| Guard::new(service, guarded.clone())))
         .layer(MapRequestLayer::new(bounded))
+        .layer(tower::layer::layer_fn(move |others| Mount { others, context: mounted.clone() }))
+        .layer(tower::layer::layer_fn(move |service| Guard::new(service, guarded.clone())))
         .add_service(sessions)
         .add_service(v1::cluster_server::ClusterServer::new(services))
         .add_service(super::recipes::service(context.clone()))

@@ -87,6 +87,7 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
         disk_free_bytes: context.seams().disk.free_bytes(&context.options().data).ok(),
         groups: partitions::groups_with_failing(&view, &active.plan_failures.groups()),
         backlogs: Backlogs::count(&view, now_ms),
+        keys: active.keys.numbers(),
         failing_recipes: view.instance_problems().into_iter().map(failing_recipe).collect(),
     })
 }

@@ -115,6 +115,7 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     warnings.extend(member_warnings(&members));
     warnings.extend(crate::cluster::health::warnings::of_instances(&instance_problems));
     warnings.extend(crate::cluster::health::warnings::of_releases(&levels));
+    warnings.extend(active.keys.warnings());
     warnings.extend(active.alarms.lock().iter().cloned());
     warnings.extend(context.notice());
 

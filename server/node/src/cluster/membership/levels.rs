@@ -11,7 +11,8 @@ use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_tree::{
     Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_ISSUERS,
-    FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply,
+    FEATURE_LEVEL_KEYS, FEATURE_LEVEL_NAMES, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES,
+    Origin, OriginReply,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -94,6 +95,7 @@ fn feature_name(level: u32) -> String {
         FEATURE_LEVEL_BOUNDED_HOOKS => "support for recipes that import `budget`".into(),
         FEATURE_LEVEL_NAMES => "isolated namespaces and no grants by name".into(),
         FEATURE_LEVEL_ISSUERS => "issuers of JWTs and no grants for devices".into(),
+        FEATURE_LEVEL_KEYS => "keys of etcd's API".into(),
         other => format!("feature level {other}"),
     }
 }
