@@ -148,7 +148,8 @@ impl pb::TxnRequest {
     /// Returns whether an encoded transaction has more compares and operations, at all depths
     /// together, than `limit`. Decoded, an empty one needs about a hundred times its two bytes.
     pub fn has_more_parts_than(encoded: &[u8], limit: usize) -> bool {
-        /// The field of a transaction with its compares, and that of an operation with a nested one.
+        /// The field of a transaction with its compares, and that of an operation with a nested
+        /// one.
         const COMPARE: u32 = 1;
         const NESTED: u32 = 4;
 
@@ -170,7 +171,8 @@ impl pb::TxnRequest {
     }
 }
 
-/// Returns the numbers and contents of the fields that have a length, up to the first malformed one.
+/// Returns the numbers and contents of the fields that have a length, up to the first malformed
+/// one.
 fn nested_fields(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
         loop {

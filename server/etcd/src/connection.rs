@@ -54,12 +54,15 @@ const HEADERS_BYTES_MAX: u32 = 64 << 10;
 
 impl Service {
     /// Serves a connection until the client closes it or the node stops.
-    pub async fn serve_connection(
+    pub fn serve_connection(
         &self,
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         peer: Arc<dyn Peer>,
-    ) {
-        self.serve_boxed(Box::new(io), peer).await;
+    ) -> BoxFuture<'static, ()> {
+        // Boxed here, because in a caller's task the compiler can't prove that it is `Send`.
+        let service = self.clone();
+        let io: Box<dyn Io> = Box::new(io);
+        Box::pin(async move { service.serve_boxed(io, peer).await })
     }
 
     async fn serve_boxed(&self, mut io: Box<dyn Io>, peer: Arc<dyn Peer>) {

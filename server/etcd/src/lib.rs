@@ -16,6 +16,8 @@ mod kv;
 mod lease;
 mod locks;
 mod maintenance;
+#[cfg(feature = "mutants")]
+pub mod mutants;
 mod requests;
 mod routes;
 mod watch;

@@ -274,6 +274,13 @@ impl Stream {
         self.subscription.report_behind(ids.len());
         self.cancel_forbidden(ids.clone()).await?;
 
+        #[cfg(feature = "mutants")]
+        if crate::mutants::is_on(crate::mutants::Mutant::EarlyProgress) {
+            let behind = mem::take(&mut self.behind);
+            self.report_progress(revision).await?;
+            self.behind = behind;
+        }
+
         // The view is given up before a wait for the client, which may take any time. The turns
         // that follow read the same revisions from a newer view.
         let mut view = Some(view);
@@ -374,6 +381,10 @@ impl Watch {
             current = revision;
 
             let is_wanted = if change.version.is_deletion() { self.deletions } else { self.puts };
+            #[cfg(feature = "mutants")]
+            if crate::mutants::is_on(crate::mutants::Mutant::SkippedEvent) && revision % 61 == 0 {
+                continue;
+            }
             if is_wanted && self.range.contains(change.version.key()) {
                 bytes += event_len(&change, self.with_previous);
                 events.push(change);

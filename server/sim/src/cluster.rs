@@ -36,6 +36,9 @@ use tokio::time::{Instant, sleep, timeout};
 /// The data directory of a node on its disk.
 const DATA: &str = "/data";
 
+/// The port on which each node serves etcd's API.
+pub(crate) const ETCD_PORT: u16 = 2379;
+
 /// Maximum simulated time in which a healthy cluster elects a leader.
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -267,6 +270,7 @@ impl Cluster {
         let options = NodeOptions {
             listen_client: format!("{}:2281", slot.name),
             listen_peer: format!("{}:2282", slot.name),
+            listen_etcd: format!("{}:{ETCD_PORT}", slot.name),
             join,
             snapshots: SnapshotPolicy {
                 entries: 150,

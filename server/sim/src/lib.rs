@@ -7,7 +7,8 @@
 //! properties, what is drawn from the seed, and how to repeat a run.
 //!
 //! Start reading at [`simulate`], then `cluster.rs` (stops and disturbs nodes), `faults.rs` (when),
-//! `workload.rs` (the clients), `oracle.rs` (observations), `invariants` (the checks).
+//! `workload.rs` (the clients), `oracle.rs` (observations), `invariants` (the checks). [`keys`]
+//! runs the same faults with clients of etcd's API.
 //!
 //! Not here: real processes (server/torture), the log alone under faults (server/wal), the state
 //! machine alone (core/tree).
@@ -17,6 +18,7 @@
 pub mod cluster;
 pub mod faults;
 pub mod invariants;
+pub mod keys;
 pub mod oracle;
 pub mod workload;
 

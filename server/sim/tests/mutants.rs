@@ -1,13 +1,23 @@
-//! Five deliberate bugs, each of which the simulation must find within a bounded number of seeds.
+//! Deliberate bugs, each of which the simulation must find within a bounded number of seeds.
 //! This shows that the checks work.
 //!
 //! Run with `cargo test -p quorate-sim --features mutants --test mutants`.
 
-use quorate_sim::{Plan, faults::Mix, simulate};
+use quorate_etcd::mutants as watch_mutants;
+use quorate_sim::{Plan, Verdict, faults::Mix, keys, simulate};
 use quorate_tree::mutants::{Mutant, switch};
 
 /// Runs seeds until one finds a violation of this property; panics after `within` seeds.
 fn found(within: u64, property: &str, plan: impl Fn(u64) -> Plan) {
+    found_by(simulate, within, property, plan);
+}
+
+fn found_by(
+    simulate: fn(&Plan) -> Verdict,
+    within: u64,
+    property: &str,
+    plan: impl Fn(u64) -> Plan,
+) {
     let mut others = Vec::new();
     for seed in 0..within {
         let violations = simulate(&plan(seed)).violations;
@@ -47,6 +57,36 @@ fn an_early_expiry_is_found() {
 fn a_double_apply_is_found() {
     switch(Some(Mutant::DoubleApply));
     found(100, "acknowledged_once", |seed| Plan { mix: Mix::Leader, ..Plan::of(seed) });
+}
+
+#[test]
+fn a_repeated_write_of_a_key_is_found() {
+    switch(Some(Mutant::DoubleApply));
+    found_by(keys::simulate, 100, "written_once", |seed| Plan {
+        mix: Mix::Leader,
+        ..Plan::of(seed)
+    });
+}
+
+#[test]
+fn a_stale_read_of_keys_is_found() {
+    switch(Some(Mutant::StaleRead));
+    found_by(keys::simulate, 100, "linearizable", |seed| Plan {
+        mix: Mix::Partition,
+        ..Plan::of(seed)
+    });
+}
+
+#[test]
+fn a_skipped_event_of_a_key_is_found() {
+    watch_mutants::switch(Some(watch_mutants::Mutant::SkippedEvent));
+    found_by(keys::simulate, 5, "all_events", |seed| Plan { mix: Mix::None, ..Plan::of(seed) });
+}
+
+#[test]
+fn early_progress_is_found() {
+    watch_mutants::switch(Some(watch_mutants::Mutant::EarlyProgress));
+    found_by(keys::simulate, 20, "progress", |seed| Plan { mix: Mix::None, ..Plan::of(seed) });
 }
 
 /// Without a bug, the same seeds find nothing: the feature alone changes nothing.

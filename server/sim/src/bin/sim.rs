@@ -8,7 +8,7 @@
 use std::{process::ExitCode, time::Instant};
 
 use clap::Parser;
-use quorate_sim::{Plan, faults::Mix, simulate};
+use quorate_sim::{Plan, faults::Mix, keys};
 
 /// Simulates whole clusters under faults.
 #[derive(Debug, Parser)]
@@ -26,6 +26,9 @@ struct Args {
     /// Approximate number of operations in one run.
     #[arg(long, default_value_t = 400)]
     ops: usize,
+    /// Use keys, leases and watches of etcd's API instead of znodes.
+    #[arg(long)]
+    keys: bool,
     /// Run each seed twice, and compare the traces.
     #[arg(long)]
     twice: bool,
@@ -49,6 +52,7 @@ fn main() -> ExitCode {
         .init();
 
     let seeds = args.seed.map_or(args.seeds.clone(), |seed| seed..seed + 1);
+    let simulate = if args.keys { keys::simulate } else { quorate_sim::simulate };
     let mut runs = 0;
     let mut bad = 0;
     let begun = Instant::now();
@@ -84,8 +88,10 @@ fn main() -> ExitCode {
             bad += 1;
             verdict.violations.iter().for_each(|violation| println!("  {violation}"));
             println!(
-                "  replay: cargo xtask sim -- --seed {seed} --mix {} --ops {}",
-                plan.mix, plan.ops
+                "  replay: cargo xtask sim -- --seed {seed} --mix {} --ops {}{}",
+                plan.mix,
+                plan.ops,
+                if args.keys { " --keys" } else { "" }
             );
         }
     }
