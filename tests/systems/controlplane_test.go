@@ -92,7 +92,8 @@ func (k *controlPlane) start(store *cluster.Cluster) {
 	k.processes = []*cluster.Process{cluster.Start(k.t, server)}
 	k.waitFor("get --raw /readyz", "ok")
 
-	const shared = "--kubeconfig=kubeconfig --secure-port=0 --leader-elect-lease-duration=21s --leader-elect-renew-deadline=20s"
+	const shared = "--kubeconfig=kubeconfig --secure-port=0 " +
+		"--leader-elect-lease-duration=21s --leader-elect-renew-deadline=20s"
 	const controllers = " --controllers=deployment,replicaset,serviceaccount,namespace,garbagecollector"
 	k.processes = append(k.processes,
 		cluster.Start(k.t, k.command("kube-controller-manager", shared+controllers)),

@@ -108,7 +108,8 @@ func TestKubernetesMovesFromEtcdAndBack(t *testing.T) {
 func emptyEtcdAbove(t *testing.T, revision int64) *cluster.Cluster {
 	empty := cluster.Etcd(t, cluster.Options{Nodes: 1})
 	file := filepath.Join(t.TempDir(), "empty.db")
-	cluster.MustRun(t, exec.Command(cluster.Program(t, "ETCDCTL"), "--endpoints", empty.URLs()[0], "snapshot", "save", file))
+	etcdctl := cluster.Program(t, "ETCDCTL")
+	cluster.MustRun(t, exec.Command(etcdctl, "--endpoints", empty.URLs()[0], "snapshot", "save", file))
 	empty.Nodes[0].Kill()
 
 	data := filepath.Join(t.TempDir(), "data")

@@ -2,9 +2,9 @@
 //!
 //! There are commands to run before a commit (`fix`, `verify`), the command for fresh machines and
 //! CI (`test`), the one that builds the committed components (`plugins`), the one that makes the
-//! packages (`dist`), and long runs that are started by hand (`torture`, `sim`, `gaps`, `peers`,
-//! `compare`, `sdk-bench`, `planner-bench`, `member-bench`). Every command works in any folder of
-//! the repository.
+//! packages (`dist`), and long runs that are started by hand (`torture`, `sim`, `systems`,
+//! `gaps`, `peers`, `compare`, `sdk-bench`, `planner-bench`, `member-bench`). Every command works
+//! in any folder of the repository.
 //!
 //! Not here: anything for users of Quorate, who have the `quorate` binary.
 
@@ -12,6 +12,7 @@ mod console;
 mod debian;
 mod dist;
 mod etcd;
+mod etcd_api;
 mod fix;
 mod interpreters;
 mod limits;
@@ -26,6 +27,7 @@ mod runs;
 mod sdk;
 mod step;
 mod strace;
+mod systems;
 mod test;
 mod tidy;
 mod tools;
@@ -72,6 +74,9 @@ enum Command {
     Torture(runs::Torture),
     /// Runs the simulation of whole clusters with random seeds.
     Sim(runs::Sim),
+    /// Installs Kubernetes, Patroni, CoreDNS and etcdctl, and runs them on three nodes whose leader
+    /// is killed.
+    Systems(systems::Args),
     /// Measures how long a cluster is unavailable when its leader is killed or silent, how long a
     /// node needs to restart, the memory for a million znodes, and how steady the write throughput
     /// is while they are created and afterwards.
@@ -108,6 +113,7 @@ fn main() -> ExitCode {
         Command::Dist(args) => dist::run(&args),
         Command::Torture(args) => runs::torture(&args),
         Command::Sim(args) => runs::sim(&args),
+        Command::Systems(args) => systems::run(&args),
         Command::Gaps(args) => runs::gaps(&args),
         Command::MemberBench(args) => runs::members(&args),
         Command::Peers(args) => peers::run(&args),

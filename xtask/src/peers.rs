@@ -4,8 +4,9 @@
 //! within seconds, round after round, and the order alternates, because the speed of a shared
 //! machine changes from minute to minute. The processes of ZooKeeper and etcd are stopped while
 //! another system is measured. Those of Quorate finish their snapshots first, and then need about a
-//! hundredth of a processor. The client is always `quorate bench`. The complete results of all runs
-//! are written as JSON lines, with the limits of the machine before and after each.
+//! hundredth of a processor. The client is `quorate bench`, and the complete results of its runs
+//! are written as JSON lines, with the limits of the machine before and after each. Only the part
+//! `etcd-api` has a program of its own, `server/etcd-tests/bench`.
 //!
 //! Not here: a quiet machine. The measured limits show how quiet it was.
 
@@ -27,7 +28,7 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use crate::{packages::free_ports, sdk, step, zookeeper};
+use crate::{etcd_api, packages::free_ports, sdk, step, zookeeper};
 use clusters::Cluster;
 use loads::{LOADS, Load, Part, Side, System};
 use tables::{Reports, median};
@@ -57,6 +58,9 @@ pub(crate) struct Args {
     /// Number of znodes or keys with which the memory of a node is measured.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(200_000..))]
     znodes: u32,
+    /// Number of keys of 2 KB that the part etcd-api lists.
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(100..=200_000))]
+    objects: u32,
     /// The parts to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Part::value_variants().to_vec())]
     parts: Vec<Part>,
@@ -79,7 +83,9 @@ pub(crate) struct Args {
 
 /// Runs all measurements and prints the tables.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    zookeeper::install()?;
+    if args.parts != [Part::EtcdApi] {
+        zookeeper::install()?;
+    }
 
     let home = step::target().join("peers");
     fs::create_dir_all(&home)?;
@@ -102,6 +108,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     if args.sessions > 0 && args.parts.contains(&Part::Hold) {
         tables += &comparison.hold()?;
+    }
+    if args.parts.contains(&Part::EtcdApi) && !args.quorate_only {
+        tables += &comparison.etcd_api()?;
     }
 
     println!("{tables}\nevery run as JSON: {}", results.display());
@@ -261,6 +270,18 @@ impl Comparison<'_> {
             "\n| CPU time of one node | side | |\n|---|---|--:|\n{}",
             rows.collect::<String>()
         ))
+    }
+
+    /// Compares etcd's API on Quorate with etcd 3.7.
+    fn etcd_api(&self) -> Result<String> {
+        let flags = [
+            format!("-rounds={}", self.args.rounds),
+            format!("-duration={}s", self.args.seconds),
+            format!("-objects={}", self.args.objects),
+            format!("-only={}", self.args.only),
+            format!("-folder={}", self.home.display()),
+        ];
+        etcd_api::compare(&self.program, &flags)
     }
 
     /// Measures many sessions and watches on one node.

@@ -6,7 +6,7 @@
 use anyhow::Result;
 
 use crate::{
-    console, etcd, interpreters, packages, plugins, sdk,
+    console, etcd, etcd_api, interpreters, packages, plugins, sdk,
     step::Missing,
     strace, tools,
     verify::{self, PLAIN, REMAINING},
@@ -39,7 +39,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Installs the tools of all steps, as far as this machine can have them.
 pub(crate) fn tools() -> Result<()> {
-    let installers: [fn() -> Result<()>; 13] = [
+    let installers: [fn() -> Result<()>; 14] = [
         || tools::install_nextest().map(drop),
         || tools::install_deny().map(drop),
         sdk::python::install_tools,
@@ -52,6 +52,7 @@ pub(crate) fn tools() -> Result<()> {
         zookeeper::install,
         console::install_tools,
         || etcd::install().map(drop),
+        || etcd_api::install().map(drop),
         packages::install_tools,
     ];
 

@@ -34,7 +34,8 @@ pub(crate) fn run() -> Result<()> {
 
     for file in &files {
         let Ok(text) = std::fs::read_to_string(root.join(file)) else { continue };
-        if GENERATED.contains(&file.as_str()) {
+        // The checksums in `go.sum` contain words by chance.
+        if GENERATED.contains(&file.as_str()) || file.ends_with("/go.sum") {
             continue;
         }
         if [".rs", ".py", ".js", ".ts", ".swift"].iter().any(|end| file.ends_with(end)) {

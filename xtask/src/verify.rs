@@ -17,7 +17,7 @@ use anyhow::{Context, Result, bail};
 
 pub(crate) use self::{output::run_tests, report::Report};
 use crate::{
-    console, interpreters, notes, packages, peers, plugins, reuse, sdk,
+    console, etcd_api, interpreters, notes, packages, peers, plugins, reuse, sdk,
     step::{self, Missing, cargo_command},
     tidy, tools,
 };
@@ -36,7 +36,7 @@ pub(crate) const PLAIN: [Step; 5] = [
 ];
 
 /// The steps that `cargo xtask test --all` adds.
-pub(crate) const REMAINING: [Step; 15] = [
+pub(crate) const REMAINING: [Step; 16] = [
     ("deny", |_| deny(&["bans", "licenses", "sources"])),
     ("clippy", |_| clippy()),
     ("plugins", |_| plugins::verify()),
@@ -50,6 +50,7 @@ pub(crate) const REMAINING: [Step; 15] = [
     ("notes", notes::verify),
     ("packages", packages::verify),
     ("etcd", |_| peers::verify()),
+    ("etcd-api", etcd_api::verify),
     ("mutants", rust::mutants),
     ("docs", |_| docs()),
 ];
@@ -62,7 +63,8 @@ const RESULTS_FILE: &str = "QUORATE_TEST_RESULTS";
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
     /// Run only these steps: fmt, tidy, tests, python, node, deny, clippy, plugins, scripts,
-    /// zookeeper, disks, desktop, frameworks, console, swift, notes, packages, etcd, mutants, docs.
+    /// zookeeper, disks, desktop, frameworks, console, swift, notes, packages, etcd, etcd-api,
+    /// mutants, docs.
     steps: Vec<String>,
 }
 
@@ -222,7 +224,7 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "no step `test`; there are: fmt, tidy, tests, python, node, deny, clippy, plugins, scripts, zookeeper, disks, \
-             desktop, frameworks, console, swift, notes, packages, etcd, mutants, docs"
+             desktop, frameworks, console, swift, notes, packages, etcd, etcd-api, mutants, docs"
         );
     }
 }

@@ -81,7 +81,9 @@ func (s *system) rate(workers int, call func(context.Context, int) error) float6
 
 // watchedRate is like rate for calls that write one key below a prefix. Its time includes the
 // delivery of all events to all watches.
-func (s *system) watchedRate(prefix string, watches, workers int, call func(context.Context, int) error, options ...clientv3.OpOption) float64 {
+func (s *system) watchedRate(
+	prefix string, watches, workers int, call func(context.Context, int) error, options ...clientv3.OpOption,
+) float64 {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 

@@ -71,7 +71,8 @@ func main() {
 		if ratio != row.target && (ratio > row.target) == row.lowerIsBetter {
 			verdict = " **missed**"
 		}
-		fmt.Printf("| %s | %.0f | %.0f | %.2fx | %gx%s |\n", row.name, median(ours), median(theirs), ratio, row.target, verdict)
+		fmt.Printf("| %s | %.0f | %.0f | %.2fx | %gx%s |\n",
+			row.name, median(ours), median(theirs), ratio, row.target, verdict)
 	}
 }
 

@@ -163,7 +163,10 @@ func (g *generator) operations(depth int) (operations []*pb.RequestOp) {
 		case roll < 7 && depth < 2:
 			operation.Request = &pb.RequestOp_RequestTxn{RequestTxn: g.txn(depth + 1)}
 		default:
-			operation.Request = &pb.RequestOp_RequestRange{RequestRange: g.read()}
+			// Among several mistakes in a Txn, Quorate reports a read without a key first.
+			read := g.read()
+			read.Key = []byte(pick(g, keys...))
+			operation.Request = &pb.RequestOp_RequestRange{RequestRange: read}
 		}
 		operations = append(operations, operation)
 	}

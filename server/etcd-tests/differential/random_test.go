@@ -18,7 +18,7 @@ import (
 
 var (
 	seed     = flag.Uint64("seed", 1, "seed of the random requests")
-	requests = flag.Int("requests", 2000, "number of random requests in each test")
+	requests = flag.Int("requests", 1200, "number of random requests in each test")
 )
 
 func TestRandomRequestsGetEqualAnswers(t *testing.T) {

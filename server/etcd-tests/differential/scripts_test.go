@@ -135,8 +135,12 @@ func TestLocksAndElectionsGetEqualAnswers(t *testing.T) {
 		p.call("Campaign", &election.CampaignRequest{Name: name, Lease: 0xcd})
 		campaign := &election.CampaignRequest{Name: name, Lease: 0xab, Value: []byte("first")}
 		leader := p.call("Campaign", campaign).(*election.CampaignResponse).Leader
+
+		// If a campaign changes the leader's value, etcd's header has the revision before that change.
 		campaign.Value = []byte("again")
-		p.call("Campaign", campaign)
+		p.send(p.etcd, "Campaign", campaign)
+		p.send(p.ours, "Campaign", campaign)
+		p.call("Range", everything)
 
 		// The second round is that of a leader that has resigned.
 		for _, key := range []*election.LeaderKey{leader, leader, nil} {

@@ -26,6 +26,8 @@ pub(super) enum Part {
     Recipes,
     /// Sessions and watches that are only kept open.
     Hold,
+    /// Quorate with etcd's API and etcd 3.7, through etcd's Go client.
+    EtcdApi,
 }
 
 impl Part {
@@ -38,7 +40,7 @@ impl Part {
             Self::Failover | Self::Footprint => &[Side::Native, Side::ZooKeeper, Side::Etcd],
             Client => &[Side::Native, Side::Port],
             Locks => &[Side::Native, Side::Port, Side::ZooKeeper, Side::Etcd, Side::Baseline],
-            Self::Recipes | Self::Hold => &[],
+            Self::Recipes | Self::Hold | Self::EtcdApi => &[],
         }
     }
 }

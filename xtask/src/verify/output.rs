@@ -1,5 +1,5 @@
-//! Runs a test runner, and counts the results in its output. It knows nextest, `cargo test`, pytest
-//! and Node's runner.
+//! Runs a test runner, and counts the results in its output. It knows nextest, `cargo test`,
+//! pytest, `go test -v` and Node's runner.
 //!
 //! Whether tests have failed is decided by the exit code, not by the output.
 
@@ -73,6 +73,7 @@ impl<'a> Reader<'a> {
             self.read_cargo(line);
             self.read_pytest(line);
             self.read_node(line);
+            self.read_go(line);
         }
     }
 
@@ -102,6 +103,16 @@ impl<'a> Reader<'a> {
             .any(|failure| status.starts_with(failure))
         {
             self.report.count(suite).failed += 1;
+            self.report.add_failure(line);
+        }
+    }
+
+    /// Reads `--- PASS: TestName/subtest (0.01s)`.
+    fn read_go(&mut self, line: &str) {
+        if line.starts_with("--- PASS: Test") {
+            self.report.count(&self.suite).passed += 1;
+        } else if line.starts_with("--- FAIL: Test") {
+            self.report.count(&self.suite).failed += 1;
             self.report.add_failure(line);
         }
     }
