@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    Allowed, Change, Error, LEASE_BYTES, Lease, LeaseId, Outcome, Revision, Rights, TTL_MAX_S,
-    TTL_MIN_S, Users, Version, Write, Written,
+    Change, Error, LEASE_BYTES, Lease, LeaseId, Outcome, Revision, Rights, TTL_MAX_S, TTL_MIN_S,
+    Users, Version, Write, Written,
     index::Index,
     lease::{LeaseTerms, Leases},
     term,
@@ -303,12 +303,15 @@ impl Keys {
 
     /// Checks that a client may write all keys of a lease, as it must to use, renew or revoke it.
     pub fn check_lease_permission(&self, id: LeaseId, rights: &Rights) -> Result<(), Error> {
-        match self.lease(id) {
-            Some(lease) if rights.write != Allowed::Everything => {
-                lease.keys().try_for_each(|version| rights.check_write_key(version.key()))
-            }
-            _ => Ok(()),
+        let Some(lease) = self.lease(id) else { return Ok(()) };
+
+        // Each step skips a whole permitted range, so the work doesn't grow with the lease.
+        let mut next = lease.keys().next();
+        while let Some(version) = next {
+            rights.check_write_key(version.key())?;
+            next = rights.write.limit_above(version.key()).and_then(|limit| lease.key_from(&limit));
         }
+        Ok(())
     }
 
     /// Adds a version to the index, the totals and its lease. Returns the version that it replaces.
@@ -377,8 +380,8 @@ impl Keys {
         is_meant && !self.is_importing() && self.revoke(id).is_ok()
     }
 
-    /// Records the renewal of a long lease, if it is still the one that the entry `granted` created.
-    /// Returns whether it is.
+    /// Records the renewal of a long lease, if it is still the one that the entry `granted`
+    /// created. Returns whether it is.
     pub fn renew(&mut self, id: LeaseId, granted: u64) -> bool {
         let terms = self.lease(id).map(|lease| lease.terms);
         let Some(terms) = terms.filter(|terms| terms.granted == granted) else { return false };
@@ -393,7 +396,8 @@ impl Keys {
     }
 
     /// Prepares a restored key space: it raises the revision by `step` and compacts there, so that
-    /// clients read everything again, and gives each lease its full TTL. An unused one stays unused.
+    /// clients read everything again, and gives each lease its full TTL. An unused one stays
+    /// unused.
     pub fn rebase(&mut self, step: u64) {
         if !self.is_used() {
             return;

@@ -1,7 +1,8 @@
 //! [`Lease`]: a time to live, and the keys that are deleted when it is over.
 //!
 //! The state has no deadlines: the leader keeps them, and proposes the expiry. Only for long leases
-//! does the log have renewals and a tick each minute, so that an election doesn't restart their TTL.
+//! does the log have renewals and a tick each minute, so that an election doesn't restart their
+//! TTL.
 
 use std::cmp::Ordering;
 
@@ -81,6 +82,11 @@ impl Lease {
     /// The current versions of its keys, in the order of the keys.
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &Version> {
         self.keys.iter().map(|attached| &attached.0)
+    }
+
+    /// Returns the first of its keys that isn't below `key`.
+    pub(crate) fn key_from(&self, key: &[u8]) -> Option<&Version> {
+        self.keys.range(Attached(Version::deletion(key, 0))..).next().map(|attached| &attached.0)
     }
 
     /// Returns the seconds that a new leader gives it, at the key space's current tick. That is

@@ -1,5 +1,6 @@
 //! The key space behind etcd's API: flat keys with revisions and history, transactions, leases,
-//! users and roles. It is pure, synchronous and deterministic, and a part of the state of `core/tree`.
+//! users and roles. It is pure, synchronous and deterministic, and a part of the state of
+//! `core/tree`.
 //!
 //! | to | read |
 //! |---|---|

@@ -203,7 +203,8 @@ impl Txn {
 
     /// Checks what can be checked without the state. A node does this before it proposes or reads.
     ///
-    /// Errors: too many operations, an empty key, contradicting options, a key that is written twice.
+    /// Errors: too many operations, an empty key, contradicting options, a key that is written
+    /// twice.
     pub fn validate(&self) -> Result<(), Error> {
         self.validate_shape(OPERATIONS_MAX)?;
         Footprint::of(&self.success)?;

@@ -2,6 +2,7 @@
 //!
 //! Not here: how rights follow from users (`users.rs`) and from Quorate's grants (`core/tree`).
 
+use bytes::Bytes;
 use quorate_model::Identity;
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +53,12 @@ impl Allowed {
             }
         }
         false
+    }
+
+    /// Returns the upper limit of a range that has `key`; `None` if there is no such limit.
+    pub(crate) fn limit_above(&self, key: &[u8]) -> Option<Bytes> {
+        let Self::Ranges(ranges) = self else { return None };
+        ranges.iter().find(|range| range.contains(key))?.upper_limit()
     }
 
     fn contains(&self, key: &[u8]) -> bool {

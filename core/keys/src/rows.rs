@@ -1,8 +1,8 @@
 //! [`Rows`]: the keys that a Range returns, found only when they are needed.
 //!
-//! It holds a clone of the index and the request. So apply makes one in constant time on every node,
-//! and only the node with the client walks the keys. Not here: permissions and the check of the
-//! revision (`txn.rs`).
+//! It holds a clone of the index and the request. So apply makes one in constant time on every
+//! node, and only the node with the client walks the keys. Not here: permissions and the check of
+//! the revision (`txn.rs`).
 
 use std::{
     cmp::Ordering,
@@ -127,8 +127,8 @@ impl Rows {
         self.0.as_ref().is_some_and(|source| source.request.keys_only)
     }
 
-    /// Whether the first call of [`more`](Self::more) or [`iter`](Self::iter) walks the whole range,
-    /// because of sorting or filters. Clones share that work, so another thread can do it.
+    /// Whether the first call of [`more`](Self::more) or [`iter`](Self::iter) walks the whole
+    /// range, because of sorting or filters. Clones share that work, so another thread can do it.
     pub fn walks_whole_range(&self) -> bool {
         self.listed()
             .is_some_and(|source| source.request.is_sorted() || source.request.is_filtered())

@@ -102,8 +102,8 @@ pub enum Commands {
     },
     /// Copy all keys and leases into an empty etcd, to move back to it.
     ///
-    /// Stop the clients first. etcd must be at a higher revision than this cluster; the command says
-    /// how to start such an etcd.
+    /// Stop the clients first. etcd must be at a higher revision than this cluster; the command
+    /// says how to start such an etcd.
     ///
     /// Example: quorate key export --to-etcd e1:2379
     Export {

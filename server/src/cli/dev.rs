@@ -185,7 +185,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
 
     let target = dev.endpoints().join(",");
     if args.demo
-        && let Err(failure) = demo::add_data(&target).await
+        && let Err(failure) = demo::add_data(globals, &target).await
     {
         dev.stop_all(&mut stop, &mut exits, true).await;
         return Err(failure);

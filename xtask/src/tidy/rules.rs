@@ -76,6 +76,20 @@ pub(super) const CRATES: &[Crate] = &[
         ]),
         never: &["tokio", "futures", "openraft", "wasmtime", "tracing", "log"],
     },
+    Crate {
+        name: "quorate-keys",
+        internal: &["quorate-model"],
+        external: Some(&[
+            "bytes",
+            "imbl",
+            "postcard",
+            "serde",
+            "thiserror",
+            "triomphe",
+            "xxhash-rust",
+        ]),
+        never: &["tokio", "futures", "openraft", "wasmtime", "tracing", "log"],
+    },
     // Flags are also evaluated on devices: no I/O and no clock.
     Crate {
         name: "quorate-flags",

@@ -10,7 +10,8 @@ use crate::{Error, Revision};
 pub const FREED_CHANGES_MAX: usize = 2000;
 
 impl Keys {
-    /// Makes the revisions before `revision` unreadable. [`free`](Self::free) releases their memory.
+    /// Makes the revisions before `revision` unreadable. [`free`](Self::free) releases their
+    /// memory.
     ///
     /// Errors: `Compacted` at or below the boundary, `FutureRevision`.
     pub fn compact(&mut self, revision: Revision) -> Result<(), Error> {

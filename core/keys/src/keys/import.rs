@@ -1,8 +1,8 @@
 //! A migration from etcd, which keeps etcd's revisions and lease ids.
 //!
-//! It fills an unused key space with the keys at one revision, and then with each later change under
-//! its own revision. A step can be repeated, so its sender needn't know whether it was applied. Not
-//! here: reading from etcd (`server/tools`).
+//! It fills an unused key space with the keys at one revision, and then with each later change
+//! under its own revision. A step can be repeated, so its sender needn't know whether it was
+//! applied. Not here: reading from etcd (`server/tools`).
 
 use std::collections::BTreeSet;
 

@@ -76,7 +76,9 @@ fn adjacent_ranges_count_together() {
 fn both_branches_and_all_keys_of_a_lease_need_permissions() {
     let mut keys = Keys::new();
     write(&mut keys, Write::Grant { id: 1, ttl: 60 }).unwrap();
-    run(&mut keys, put("/other", "", 1)).unwrap();
+    for key in ["/own/1", "/own/2", "/own0"] {
+        run(&mut keys, put(key, "", 1)).unwrap();
+    }
 
     let own = Allowed::ranges(vec![KeyRange::prefix(b"/own/")]);
     let rights = Rights { write: own, ..Rights::default() };
@@ -92,5 +94,7 @@ fn both_branches_and_all_keys_of_a_lease_need_permissions() {
     ] {
         assert_eq!(keys.write(&denied, &context), Err(Error::PermissionDenied), "{denied:?}");
     }
-    assert!(keys.write(&Write::Txn(Txn::of(put("/own/a", "", 0))), &context).is_ok());
+
+    run(&mut keys, put("/own0", "", 0)).unwrap();
+    assert!(keys.write(&Write::Revoke { id: 1 }, &context).is_ok());
 }

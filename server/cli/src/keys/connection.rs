@@ -1,6 +1,7 @@
 //! [`Connection`]: a small client of etcd's API, for a node of Quorate or for etcd itself.
 //!
-//! Not here: retries. A write whose answer is lost may have happened, so only the user can repeat it.
+//! Not here: retries. A write whose answer is lost may have happened, so only the user can repeat
+//! it.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

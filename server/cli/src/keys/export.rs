@@ -1,8 +1,8 @@
 //! `key export --to-etcd`: the way back to a genuine etcd.
 //!
-//! etcd's API can't set revisions. So the target must be empty and at a higher revision, which makes
-//! clients read everything again, and keys are written in the order of their creation, which keeps
-//! the order of locks. Not here: users and roles.
+//! etcd's API can't set revisions. So the target must be empty and at a higher revision, which
+//! makes clients read everything again, and keys are written in the order of their creation, which
+//! keeps the order of locks. Not here: users and roles.
 
 use std::collections::BTreeMap;
 
@@ -46,8 +46,8 @@ pub(super) async fn run(globals: &Globals, servers: &str, access: &EtcdAccess) -
         put(&etcd, batch).await?;
     }
 
-    // Leases come last, so that little of their time passes here. Each of their keys gets a revision
-    // of its own, because that decides who holds a lock.
+    // Leases come last, so that little of their time passes here. Each of their keys gets a
+    // revision of its own, because that decides who holds a lock.
     let mut ungranted = ttls.clone();
     let mut exported = plain.len();
     for version in leased.iter().filter(|version| ttls.contains_key(&version.lease)) {

@@ -93,7 +93,8 @@ impl Watch {
         self.reached
     }
 
-    /// Returns the events of the next revisions. It returns none if the server only reports progress.
+    /// Returns the events of the next revisions. It returns none if the server only reports
+    /// progress.
     ///
     /// Errors: the next revision has been compacted; Unreachable if the server has fallen silent.
     pub async fn next(&mut self) -> Outcome<Vec<Event>> {

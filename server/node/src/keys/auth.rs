@@ -1,9 +1,9 @@
-//! Authentication of etcd's clients: by certificate, by the password of one of etcd's users, or by a
-//! token of Quorate.
+//! Authentication of etcd's clients: by certificate, by the password of one of etcd's users, or by
+//! a token of Quorate.
 //!
-//! A user's token is signed with the hash of its password. All nodes have that hash, so a token needs
-//! no log entry and works on every node, and it ends when the password changes. Not here: what a
-//! client may do (`core/tree/src/state/key_rights.rs`).
+//! A user's token is signed with the hash of its password. All nodes have that hash, so a token
+//! needs no log entry and works on every node, and it ends when the password changes. Not here:
+//! what a client may do (`core/tree/src/state/key_rights.rs`).
 
 use std::{num::NonZeroU32, sync::Arc};
 

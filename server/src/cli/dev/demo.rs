@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate_cli::{Globals, exit::Outcome};
+use quorate_cli::{Globals, exit::Outcome, keys::Connection};
 use quorate_client::{
     Client, Error,
     admin::Admin,
@@ -23,6 +23,9 @@ use quorate_client::{
 use quorate_common::flags::{
     KEPT_DEFAULT,
     history::{self, Record, Set},
+};
+use quorate_etcd_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseGrantResponse, PutRequest, PutResponse,
 };
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -46,13 +49,14 @@ const MEMBERS: [(&str, &str); 4] = [
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Adds the data, unless an earlier start has.
-pub(super) async fn add_data(target: &str) -> Outcome {
+pub(super) async fn add_data(globals: &Globals, target: &str) -> Outcome {
     let client = Client::connect(target).await?;
     if client.exists(MARKER).await?.is_none() {
         add_flags(&client).await?;
         add_work(&client).await?;
         add_settings(&client).await?;
         add_access(target).await?;
+        add_keys(globals, target).await?;
 
         client.ensure_path("/shop/prices").await?;
         client.create(MARKER, r#"{"currency":"EUR","free_shipping_from":50,"open":true}"#).await?;
@@ -101,6 +105,26 @@ async fn add_work(client: &Client) -> Result<(), Error> {
     {
         mails.put(Item::new(json!({"receipt": order}))).await?;
         mails.take().await?.fail(json!(reason)).await?;
+    }
+    Ok(())
+}
+
+/// Adds the keys that Patroni would keep for the shop's database.
+async fn add_keys(globals: &Globals, target: &str) -> Outcome {
+    let globals = Globals { endpoints: Some(target.into()), context: None, ..globals.clone() };
+    let cluster = Connection::to_cluster(&globals, 0).await?;
+
+    let month = LeaseGrantRequest { id: 0, ttl: 30 * 86_400 };
+    let lease: LeaseGrantResponse = cluster.call("/etcdserverpb.Lease/LeaseGrant", month).await?;
+    for (name, value, lease) in [
+        ("members/db-1", r#"{"role":"replica","state":"streaming"}"#, lease.id),
+        ("members/db-2", r#"{"role":"primary","state":"running"}"#, lease.id),
+        ("leader", "db-1", 0),
+        ("leader", "db-2", 0),
+    ] {
+        let key = format!("/service/shop-db/{name}").into();
+        let put = PutRequest { key, value: value.into(), lease, ..PutRequest::default() };
+        cluster.call::<_, PutResponse>("/etcdserverpb.KV/Put", put).await?;
     }
     Ok(())
 }

@@ -21,6 +21,8 @@ pub struct Dev {
     pub endpoints: String,
     /// The addresses for ZooKeeper clients.
     pub zookeeper: String,
+    /// The addresses for etcd clients.
+    pub etcd: String,
     /// The addresses for HTTP.
     pub http: String,
     pub pids: Vec<i32>,
@@ -81,6 +83,7 @@ impl Dev {
             child,
             endpoints: joined("endpoints"),
             zookeeper: joined("zookeeper"),
+            etcd: joined("etcd"),
             http: joined("http"),
             pids,
             data: data.to_owned(),

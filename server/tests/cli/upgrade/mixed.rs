@@ -22,7 +22,7 @@ use crate::support::TIMEOUT;
 const COMMANDS: &str = include_str!("commands.txt");
 
 /// Commands that follow changes until they are stopped.
-const FOLLOWERS: [&str; 3] = ["watch /", "elect observe e", "group observe g"];
+const FOLLOWERS: [&str; 4] = ["watch /", "key watch /", "elect observe e", "group observe g"];
 
 /// Commands that don't talk to a running cluster.
 const LOCAL: [&str; 33] = [
@@ -179,6 +179,47 @@ async fn a_client_of_05db317_is_refused_in_an_isolated_namespace() -> Result<()>
 
     let client = Client::connect(&format!("{}?namespace=prod", cluster.target())).await?;
     ensure!(client.exists("/a").await?.is_none(), "the old client has written");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs ../shared/released"]
+async fn keys_can_be_written_when_no_node_runs_05db317_any_more() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = mixed_cluster("05db317", dir.path()).await?;
+
+    for leader in ["1", "2"] {
+        succeed(&cluster, dir.path(), &format!("cluster transfer {leader}")).await?;
+        let refused = put_key(&cluster).await.expect_err("old nodes don't know keys");
+        ensure!(refused.to_string().contains("etcdserver: not capable"), "{refused}");
+    }
+    cluster.check_alive()?;
+
+    for node in 1..NODES {
+        cluster.kill(node)?;
+        cluster.set_binary(node, Path::new(NEW));
+    }
+    cluster.restart_killed()?;
+
+    let deadline = Instant::now() + TIMEOUT;
+    while let Err(error) = put_key(&cluster).await {
+        ensure!(Instant::now() < deadline, "{error}");
+        sleep(Duration::from_millis(50)).await;
+    }
+    cluster.check_alive()
+}
+
+/// Calls etcd's Put on the client port of the upgraded node.
+async fn put_key(cluster: &Cluster) -> Result<()> {
+    let endpoint = cluster.endpoint(0).replace("quorate://", "");
+    let channel = tonic::transport::Endpoint::new(format!("http://{endpoint}"))?.connect().await?;
+    let mut grpc = tonic::client::Grpc::new(channel);
+    grpc.ready().await?;
+
+    // A string is encoded as the first field of a message, which is the key.
+    let request = tonic::Request::new("key".to_owned());
+    let codec = tonic_prost::ProstCodec::<String, ()>::default();
+    grpc.unary(request, "/etcdserverpb.KV/Put".parse()?, codec).await?;
     Ok(())
 }
 

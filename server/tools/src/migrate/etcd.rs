@@ -9,8 +9,8 @@
 //! | `--abort` | discards an unfinished copy |
 //!
 //! There is no record of progress: a copy is continued if it equals the source at its own revision,
-//! and is begun again otherwise. So every step can be repeated after any interruption. The source is
-//! only read. Not here: copying and comparing (`etcd/copy.rs`), and users (`etcd/users.rs`).
+//! and is begun again otherwise. So every step can be repeated after any interruption. The source
+//! is only read. Not here: copying and comparing (`etcd/copy.rs`), and users (`etcd/users.rs`).
 
 mod copy;
 mod users;
@@ -51,8 +51,8 @@ pub struct EtcdArgs {
     /// Compare the copy with the source; exit code 4 if they differ.
     #[arg(long)]
     verify: bool,
-    /// Copy the latest changes, the leases and the roles, compare both sides, and let clients write.
-    /// Refused while clients still write to the source.
+    /// Copy the latest changes, the leases and the roles, compare both sides, and let clients
+    /// write. Refused while clients still write to the source.
     #[arg(long)]
     cutover: bool,
     /// Discard an unfinished copy.

@@ -56,8 +56,8 @@ pub enum Commands {
     Zookeeper(Args),
     /// Copy the keys of a live etcd, with their revisions and leases. etcd is only read.
     ///
-    /// First run --copy. Then stop the clients that write, and run --cutover. After an interruption,
-    /// repeat the same command. This cluster's keys must never have been written.
+    /// First run --copy. Then stop the clients that write, and run --cutover. After an
+    /// interruption, repeat the same command. This cluster's keys must never have been written.
     ///
     /// Example: quorate migrate --from-etcd e1:2379 --copy
     #[command(long_flag = "from-etcd")]

@@ -1,8 +1,8 @@
 //! The keys of etcd's API: prefixes with their sizes, the history of a key, leases, and changes.
 //!
-//! Keys are any bytes. In these routes, `%` and bytes that aren't UTF-8 are written as in URLs. Each
-//! request needs the same grants as on the client port. Not here: etcd's users, who can't log in to
-//! the console.
+//! Keys are any bytes. In these routes, `%` and bytes that aren't UTF-8 are written as in URLs.
+//! Each request needs the same grants as on the client port. Not here: etcd's users, who can't log
+//! in to the console.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -255,7 +255,8 @@ pub(super) struct KeyQuery {
     revision: Option<i64>,
 }
 
-/// Returns the versions of a key that aren't compacted, and the value of one: the newest by default.
+/// Returns the versions of a key that aren't compacted, and the value of one: the newest by
+/// default.
 pub(super) async fn one(
     State(console): State<Console>,
     visitor: Visitor,

@@ -100,7 +100,8 @@ impl Migration {
         Ok(bytes)
     }
 
-    /// Brings the copy up to the source's present revision, and returns the revision that it has then.
+    /// Brings the copy up to the source's present revision, and returns the revision that it has
+    /// then.
     pub(super) async fn copy(&self) -> Outcome<Revision> {
         let mut attempt = 1;
         loop {
