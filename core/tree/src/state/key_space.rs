@@ -144,6 +144,11 @@ impl State {
         let Some(writer) = self.key_space.writers.get_mut(&id.node) else {
             return KeyOutcome::Other;
         };
+        #[cfg(feature = "mutants")]
+        if crate::mutants::is_on(crate::mutants::Mutant::DoubleApply) && id.number <= writer.last {
+            let rights = &quorate_keys::Rights::all();
+            let _ = self.key_space.keys.write(write, &Context { zxid: 0, rights, quota_bytes });
+        }
         if writer.incarnation != id.incarnation || id.number <= writer.last {
             return KeyOutcome::Other;
         }
