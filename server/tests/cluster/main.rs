@@ -6,6 +6,7 @@ mod backlog_metrics;
 mod bad_input;
 mod client;
 mod console;
+mod etcd;
 mod flags_client;
 mod flags_serving;
 mod frames;
