@@ -91,13 +91,24 @@ func (k *controlPlane) start(store *cluster.Cluster) {
 	}
 	k.processes = []*cluster.Process{cluster.Start(k.t, server)}
 	k.waitFor("get --raw /readyz", "ok")
+	k.startControllers()
+}
 
+// startControllers starts the controller manager and the scheduler.
+func (k *controlPlane) startControllers() {
 	const shared = "--kubeconfig=kubeconfig --secure-port=0 " +
 		"--leader-elect-lease-duration=21s --leader-elect-renew-deadline=20s"
 	const controllers = " --controllers=deployment,replicaset,serviceaccount,namespace,garbagecollector"
 	k.processes = append(k.processes,
 		cluster.Start(k.t, k.command("kube-controller-manager", shared+controllers)),
 		cluster.Start(k.t, k.command("kube-scheduler", shared)))
+}
+
+func (k *controlPlane) stopControllers() {
+	for _, process := range k.processes[1:] {
+		process.Kill()
+	}
+	k.processes = k.processes[:1]
 }
 
 func (k *controlPlane) stop() {

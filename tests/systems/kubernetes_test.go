@@ -123,6 +123,10 @@ func TestKubernetesAndZooKeeperWithAFullKeySpace(t *testing.T) {
 	k := newControlPlane(t, c)
 	k.scale(3)
 
+	// The controller manager and the scheduler would exit when they can't renew their leases, and
+	// there is no kubelet to restart them. The API server keeps running.
+	k.stopControllers()
+
 	// Large values fill most of the space, and small ones the rest.
 	ctx := cluster.Context(t)
 	client := c.Client(c.Followers()...)
@@ -152,7 +156,6 @@ func TestKubernetesAndZooKeeperWithAFullKeySpace(t *testing.T) {
 	_, err = client.Delete(ctx, "/filler/", clientv3.WithPrefix())
 	cluster.Check(t, err)
 	k.waitFor("create configmap accepted", "configmap/accepted created")
-	k.stop()
-	k.start(c)
+	k.startControllers()
 	k.scale(5)
 }

@@ -185,11 +185,11 @@ func loseNoUpdate(t *testing.T, ctx context.Context, c *cluster.Cluster) {
 
 func expireLease(t *testing.T, ctx context.Context, c *cluster.Cluster) {
 	client := c.Client()
-	session := must(concurrency.NewSession(client, concurrency.WithTTL(5)))
+	session := must(concurrency.NewSession(client, concurrency.WithTTL(8)))
 	defer session.Close()
 	must(client.Put(ctx, "lease/kept", "", clientv3.WithLease(session.Lease())))
 
-	abandoned := must(client.Grant(ctx, 7)).ID
+	abandoned := must(client.Grant(ctx, 10)).ID
 	revision := must(client.Put(ctx, "lease/abandoned", "", clientv3.WithLease(abandoned))).Header.Revision
 
 	response := <-client.Watch(ctx, "lease/", clientv3.WithPrefix(), clientv3.WithRev(revision+1))
