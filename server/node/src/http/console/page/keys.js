@@ -29,8 +29,7 @@ export const dataTabs = (current) =>
   ])
 
 /** @param {string} key @param {string} prefix The beginning that is left out of the text. */
-const keyLink = (key, prefix = '') =>
-  el('a', { href: keysLink({ key }) }, name(plain(key.slice(prefix.length) || key)))
+const keyLink = (key, prefix = '') => el('a', { href: keysLink({ key }) }, name(plain(key.slice(prefix.length) || key)))
 
 /** @param {string | null} id */
 const leaseLink = (id) => (id ? el('a', { href: link('data', { view: 'leases', from: id }) }, id) : '–')
@@ -64,8 +63,8 @@ function totals(listing, numbers) {
       value: bytes(listing.bytes),
       mood: share >= 1 ? 'bad' : share >= NEARLY_FULL && 'warn',
     },
-    { label: 'Watches on this node', value: count(watches ?? 0) },
-    { label: 'Lagging watches', value: count(lagging ?? 0), mood: Boolean(lagging) && 'warn' },
+    { label: 'Watches on this node', value: watches === undefined ? '–' : count(watches) },
+    { label: 'Lagging watches', value: lagging === undefined ? '–' : count(lagging), mood: Boolean(lagging) && 'warn' },
   )
 }
 
@@ -98,7 +97,8 @@ async function showPrefix(screen) {
       command: command('key list', prefix ? [plain(prefix)] : []),
     },
     dataTabs('keys'),
-    listing.is_importing && el('p', {}, badge('migration', 'warn'), ' Keys are being copied from etcd, and are read-only.'),
+    listing.is_importing &&
+      el('p', {}, badge('migration', 'warn'), ' Keys are being copied from etcd, and are read-only.'),
     !prefix && totals(listing, numbers),
     search({ label: 'Beginning of the keys', value: plain(prefix), action: 'Go', to }),
     card(
@@ -114,13 +114,14 @@ function history({ key, history: versions, more, mod_revision }) {
   const rows = versions.map((/** @type {any} */ version) => {
     const revision = version.mod_revision
     const isShown = revision === mod_revision
-    const what = version.version === 0 ? badge('deleted', 'bad') : version.version === 1 ? badge('created', 'good') : 'changed'
+    const what =
+      version.version === 0 ? badge('deleted', 'bad') : version.version === 1 ? badge('created', 'good') : 'changed'
     const first = isShown ? el('strong', {}, revision) : el('a', { href: keysLink({ key, revision }) }, revision)
     return [first, what, version.version === 0 ? '–' : bytes(version.bytes)]
   })
 
   const end = more ? 'Older versions are not listed.' : 'Versions are kept until they are compacted.'
-  return card('History', table(['Revision', 'What', '#Value'], rows, ''), el('p', { class: 'quiet' }, end))
+  return card('History', table(['Revision', 'Event', '#Value'], rows, ''), el('p', { class: 'quiet' }, end))
 }
 
 /** @param {Screen} screen @param {string} key */
