@@ -79,25 +79,15 @@ pub(super) fn load_or_create_layout(globals: &Globals, args: &Args, dir: &Path) 
         Err(error) => return Err(Failure::usage(format!("{}: {error}", file.display()))),
     };
 
-    if layout.etcd_ports.len() != layout.ports.len() {
-        layout.etcd_ports = if has_default_ports(&layout) && !args.random_ports {
-            let nodes = (0..).take(layout.ports.len());
-            nodes.map(|node: u16| FIRST_ETCD_PORT + ETCD_PORT_STEP * node).collect()
-        } else {
-            free_ports(layout.ports.len())?
-        };
-        save(dir, &layout)?;
-    }
-
     // A port that is taken gets a better message here than in the log of a node.
-    for &port in layout.ports.iter().flatten().chain(&layout.etcd_ports) {
+    for &port in layout.ports.iter().flatten() {
         if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
             let in_use = error.kind() == io::ErrorKind::AddrInUse;
             let by = ports::used_by_suffix(port);
             let by = if by.is_empty() { " by another program" } else { &by };
             let what =
                 if in_use { format!("is taken{by}") } else { format!("cannot be used: {error}") };
-            if !layout.initialised {
+            if !layout.initialised && file.exists() {
                 // The cluster was never started on these ports, so the next attempt may use others.
                 fs::remove_file(&file)?;
             }
@@ -109,7 +99,32 @@ pub(super) fn load_or_create_layout(globals: &Globals, args: &Args, dir: &Path) 
             return Err(Failure::usage(format!("port {port} {what}; {advice}")));
         }
     }
+
+    layout.etcd_ports = etcd_ports(globals, &layout)?;
+    save(dir, &layout)?;
     Ok(layout)
+}
+
+/// Returns the ports for etcd's clients. Nodes don't know each other by them, so they give way to
+/// other programs, such as an etcd on the same machine.
+fn etcd_ports(globals: &Globals, layout: &Layout) -> Outcome<Vec<u16>> {
+    let nodes = layout.ports.len();
+    let preferred: Vec<u16> = if has_default_ports(layout) {
+        (0..).take(nodes).map(|node: u16| FIRST_ETCD_PORT + ETCD_PORT_STEP * node).collect()
+    } else {
+        layout.etcd_ports.clone()
+    };
+
+    match preferred.iter().find(|port| TcpListener::bind(("127.0.0.1", **port)).is_err()) {
+        None if preferred.len() == nodes => return Ok(preferred),
+        None => {}
+        Some(port) => {
+            globals
+                .output()
+                .remark(&format!("Port {port} is taken, so etcd's clients get others."));
+        }
+    }
+    Ok(free_ports(nodes)?)
 }
 
 fn has_default_ports(layout: &Layout) -> bool {
@@ -168,6 +183,18 @@ mod tests {
                 .exit,
             Exit::Usage
         );
+    }
+
+    #[test]
+    fn the_port_for_etcd_gives_way_to_another_program() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let load = || load_or_create_layout(&globals(), &args(Some(1), true), dir.path());
+        let first = load().expect("free ports");
+
+        let _occupied = TcpListener::bind(("127.0.0.1", first.etcd_ports[0])).expect("a free port");
+        let second = load().expect("another port");
+        assert_eq!(second.ports, first.ports);
+        assert_ne!(second.etcd_ports, first.etcd_ports);
     }
 
     #[test]
