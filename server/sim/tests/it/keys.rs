@@ -72,9 +72,11 @@ async fn no_write_through_a_surviving_node_fails_in_an_election() {
     for seed in 0..5 {
         let (cluster, leader, mut follower) = start(seed).await;
         let put = PutRequest { key: "a".into(), ..Default::default() };
+        // A new cluster reaches the feature level of keys only while all members answer.
+        follower.call::<PutResponse>("KV/Put", &put).await.unwrap();
 
         let writing = async {
-            for revision in 2..100 {
+            for revision in 3..100 {
                 let answer = timeout(DEADLINE, follower.call::<PutResponse>("KV/Put", &put)).await;
                 assert_eq!(answer.unwrap().unwrap().header.unwrap().revision, revision);
             }
