@@ -145,7 +145,9 @@ impl State {
             return KeyOutcome::Other;
         };
         #[cfg(feature = "mutants")]
-        if crate::mutants::is_on(crate::mutants::Mutant::DoubleApply) && id.number <= writer.last {
+        if crate::types::mutants::is_on(crate::types::mutants::Mutant::DoubleApply)
+            && id.number <= writer.last
+        {
             let rights = &quorate_keys::Rights::all();
             let _ = self.key_space.keys.write(write, &Context { zxid: 0, rights, quota_bytes });
         }
