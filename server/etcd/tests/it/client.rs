@@ -81,7 +81,7 @@ impl Node {
         }
     }
 
-    pub(crate) async fn send(&self, path: &str, request: &(impl Message + Name)) -> OpenCall {
+    pub(crate) async fn send(&self, path: &str, request: &impl Name) -> OpenCall {
         let mut call = self.open(path, &[]).await;
         call.send(request);
         call.close();
@@ -91,7 +91,7 @@ impl Node {
     pub(crate) async fn call<A: Message + Default>(
         &self,
         path: &str,
-        request: &(impl Message + Name),
+        request: &impl Name,
     ) -> Result<A, Failure> {
         let mut call = self.send(path, request).await;
         let answer = call.next().await?;
@@ -149,7 +149,7 @@ pub(crate) struct OpenCall {
 }
 
 impl OpenCall {
-    pub(crate) fn send(&self, message: &(impl Message + Name)) {
+    pub(crate) fn send(&self, message: &impl Name) {
         self.send_raw(&Format::Grpc.encode(message));
     }
 

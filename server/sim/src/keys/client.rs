@@ -43,7 +43,7 @@ impl Connection {
     }
 
     /// Begins a call of a method such as `KV/Put`, with its first request.
-    pub async fn begin(&mut self, method: &str, first: &(impl Message + Name)) -> Option<Call> {
+    pub async fn begin(&mut self, method: &str, first: &impl Name) -> Option<Call> {
         let (requests, unsent) = mpsc::channel(UNSENT_MAX);
         requests.try_send(Format::Grpc.encode(first)).ok()?;
         let request = Request::post(format!("http://node/etcdserverpb.{method}"))
@@ -59,7 +59,7 @@ impl Connection {
     pub async fn call<A: Message + Default>(
         &mut self,
         method: &str,
-        request: &(impl Message + Name),
+        request: &impl Name,
     ) -> Option<A> {
         self.begin(method, request).await?.next().await
     }
@@ -80,7 +80,7 @@ pub struct Call {
 
 impl Call {
     /// Sends a further request, unless the connection is stuck.
-    pub fn send(&self, request: &(impl Message + Name)) {
+    pub fn send(&self, request: &impl Name) {
         let _ = self.requests.try_send(Format::Grpc.encode(request));
     }
 

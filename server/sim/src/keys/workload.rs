@@ -59,11 +59,7 @@ impl Client {
         sleep(Duration::from_millis(1 + self.random.below(below_ms))).await;
     }
 
-    async fn call<A: Message + Default>(
-        &mut self,
-        method: &str,
-        request: &(impl Message + Name),
-    ) -> Option<A> {
+    async fn call<A: Message + Default>(&mut self, method: &str, request: &impl Name) -> Option<A> {
         let mut connection = match self.connection.take().filter(|_| self.random.below(10) > 0) {
             Some(connection) => connection,
             None => self.connect().await?,
