@@ -46,6 +46,9 @@ jobs:
       # It installs cargo-nextest and Helm.
       - uses: mamba-org/setup-micromamba@v2
         with: { init-shell: none }
+      # It builds the genuine etcd.
+      - uses: actions/setup-go@v5
+        with: { go-version-file: server/etcd-tests/go.mod, cache-dependency-path: server/etcd-tests/go.sum }
       # The folder in which .ci/run builds.
       - uses: actions/cache@v4
         with:

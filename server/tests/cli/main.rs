@@ -12,6 +12,7 @@ mod etcd;
 mod first_start;
 mod flags_cli;
 mod keys_cli;
+mod keys_torture;
 mod log_names;
 mod migrate;
 mod one_down;

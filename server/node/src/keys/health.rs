@@ -39,7 +39,7 @@ impl KeyService {
         let watches = self.service.watches();
         let calls = &self.backend.calls;
         KeyNumbers {
-            keys: keys.len() as u64,
+            keys: keys.len(),
             bytes: keys.bytes(),
             live_bytes: keys.live_bytes(),
             quota_bytes: self.backend.settings.quota_bytes,
