@@ -72,8 +72,12 @@ pub struct GrantArgs {
     identity: String,
     /// The permission, such as read, write, call, lock, queue, break, namespace or admin.
     permission: Permission,
-    /// The path, for read, write and call; the name, for a permission by name.
-    #[arg(default_value = "/")]
+    /// The path, for read, write and call; the name, for a permission by name; the prefix, for
+    /// read-keys and write-keys, which are for all keys without one.
+    #[arg(
+        default_value = "/",
+        default_value_ifs = [("permission", "read-keys", "*"), ("permission", "write-keys", "*")]
+    )]
     path: String,
 }
 
@@ -261,7 +265,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             if result.granted {
                 return output.show(&json!({"allowed": "yes"}));
             }
-            let path = if args.path == "/" { String::new() } else { format!(" {}", args.path) };
+            let default = if args.permission.has_key_prefix() { "*" } else { "/" };
+            let path = if args.path == default { String::new() } else { format!(" {}", args.path) };
             let next = format!("quorate access grant {} {}{path}", args.identity, args.permission);
             output.show(&json!({"allowed": "no", "allow_with": next}))?;
             std::process::exit(Exit::Denied as i32);

@@ -28,6 +28,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "getAllChildrenNumber",
             "flags",
             "settings",
+            "key",
         ],
     ),
     (

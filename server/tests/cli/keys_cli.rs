@@ -196,6 +196,13 @@ fn a_grant_gives_only_the_keys_with_its_prefix() {
         assert_refused(as_app(denied), 5, "permission denied");
     }
 
+    // The prefix `/` is not all keys.
+    for (grant, has_all_keys) in [("write-keys /", false), ("write-keys", true)] {
+        assert!(dev.run(&words(&format!("access grant token:app {grant}"))).status.success());
+        assert!(as_app("key put /other 1").status.success());
+        assert_eq!(as_app("key put no-slash 1").status.success(), has_all_keys, "{grant}");
+    }
+
     assert!(dev.run(&words("token revoke app")).status.success());
     assert_refused(as_app("key get /app/config"), 5, "invalid auth token");
 }

@@ -17,7 +17,7 @@ use quorate_keys::{
     Caller, Compare, CompareResult, CompareTarget, DeleteRequest, Error, KeyRange, Keys, LeaseId,
     Operation, Outcome, PutRequest, RangeRequest, Rights, Rows, Txn, Version, Write,
 };
-use quorate_model::Code;
+use quorate_model::{Code, access::Permission};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -91,15 +91,18 @@ impl<'a> Client<'a> {
         log_call(&console.context, &visitor.caller, Some(requester), action, (about, refused));
     }
 
-    /// Converts an error. `grant` is what the visitor would need.
-    fn refusal(&self, error: Error, grant: &str) -> Refused {
+    /// Converts an error. The visitor would need these permissions for the keys with this prefix.
+    fn refusal(&self, error: Error, permissions: &[Permission], prefix: &str) -> Refused {
         let code = match error {
             Error::UserEmpty | Error::PermissionDenied => {
-                self.log("etcd/console", grant, Some(Code::NoAuth));
+                self.log("etcd/console", prefix, Some(Code::NoAuth));
                 let identity = self.requester.identities.last();
                 let identity = identity.map_or("IDENTITY".into(), ToString::to_string);
-                let detail =
-                    format!("this needs a grant: `quorate access grant {identity} {grant}`");
+                let quoted = format!("'{}*'", prefix.replace('\'', r"'\''"));
+                let grant =
+                    |permission| format!("`quorate access grant {identity} {permission} {quoted}`");
+                let grants: Vec<String> = permissions.iter().map(grant).collect();
+                let detail = format!("this needs {}", grants.join(" and "));
                 return RequestError::new(Code::NoAuth, detail).into();
             }
             Error::InvalidToken => Code::AuthFailed,
@@ -128,7 +131,7 @@ impl<'a> Client<'a> {
             check(&rights)?;
             Ok((self.backend.keys(), rights))
         };
-        reading.await.map_err(|error| self.refusal(error, &format!("read-keys:{prefix}*")))
+        reading.await.map_err(|error| self.refusal(error, &[Permission::ReadKeys], prefix))
     }
 
     /// Runs one operation on a key, if `mod_revision` is that of its last write.
@@ -146,8 +149,8 @@ impl<'a> Client<'a> {
             write.validate()?;
             self.backend.write(self.caller(), write).await
         };
-        let grants = format!("read-keys:{name} write-keys:{name}");
-        let written = writing.await.map_err(|error| self.refusal(error, &grants))?;
+        let written =
+            writing.await.map_err(|error| self.refusal(error, &Permission::FOR_KEYS, &name))?;
 
         if !matches!(written.outcome, Outcome::Txn(result) if result.succeeded) {
             let why = if seen == 0 { "exists already" } else { "has changed meanwhile" };
@@ -315,7 +318,7 @@ pub(super) async fn leases(
     let next = later.next().and_then(|(id, _)| lease_text(id));
 
     let leases = futures::future::try_join_all(described).await;
-    let leases = leases.map_err(|error| client.refusal(error, "read-keys"))?;
+    let leases = leases.map_err(|error| client.refusal(error, &[Permission::ReadKeys], ""))?;
     Ok(Json(json!({"leases": leases, "count": keys.leases().len(), "next": next})))
 }
 

@@ -30,15 +30,17 @@ const lines = (text) =>
     .map((line) => line.trim())
     .filter(Boolean)
 
+/**
+ * Whether a grant is for less than all. Not all keys begin with a slash.
+ * @param {Grant} grant
+ */
+const isLimited = ({ permission, path }) => Boolean(path) && (path !== '/' || permission.endsWith('-keys'))
+
 /** @param {Grant} grant */
-export const grantText = ({ permission, path }) => (path && path !== '/' ? `${permission}:${path}` : permission)
+export const grantText = (grant) => (isLimited(grant) ? `${grant.permission}:${grant.path}` : grant.permission)
 
 /** @param {string} identity @param {Grant} grant */
-const grantArguments = (identity, { permission, path }) => [
-  identity,
-  permission,
-  ...(path && path !== '/' ? [path] : []),
-]
+const grantArguments = (identity, grant) => [identity, grant.permission, ...(isLimited(grant) ? [grant.path] : [])]
 
 /** @param {string[]} permissions */
 const grantFields = (permissions) => [
