@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::{
     body::Incoming,
     server::conn::{http1, http2},
@@ -121,7 +121,13 @@ impl hyper::service::Service<Request<Incoming>> for Answering {
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
+    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        // The authority was overwritten, and must not be taken for the name of another host.
+        if request.version() == Version::HTTP_2 {
+            let path = request.uri().path_and_query().cloned();
+            *request.uri_mut() = path.map(Into::into).unwrap_or_default();
+        }
+
         let service = self.service.clone();
         let peer = self.peer.clone();
         Box::pin(async move { Ok(service.answer(request, peer).await) })
