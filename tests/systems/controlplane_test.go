@@ -74,11 +74,10 @@ func (k *controlPlane) command(program, line string) *exec.Cmd {
 }
 
 func (k *controlPlane) start(store *cluster.Cluster) {
-	// The advertised address may not be loopback. Nothing is sent to this one, which is reserved for
-	// documentation: no endpoint is published, and all clients use the kubeconfig.
+	// The advertised address may be loopback only because no endpoint is published.
 	_, port, _ := net.SplitHostPort(k.address)
 	server := k.command("kube-apiserver", `--bind-address=127.0.0.1 --secure-port=`+port+`
-		--advertise-address=192.0.2.1 --endpoint-reconciler-type=none --cert-dir=.
+		--advertise-address=127.0.0.1 --endpoint-reconciler-type=none --cert-dir=.
 		--token-auth-file=tokens.csv --authorization-mode=RBAC --service-cluster-ip-range=10.0.0.0/24
 		--service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key
 		--service-account-issuer=test --disable-admission-plugins=TaintNodesByCondition

@@ -20,7 +20,7 @@ use crate::{
 /// Arguments of `cargo xtask systems`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Run only these systems.
+    /// Run only these systems. By default all run, except `compare`.
     #[arg(value_enum)]
     names: Vec<System>,
     /// Use this binary of Quorate instead of building one.
@@ -28,7 +28,7 @@ pub(crate) struct Args {
     binary: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum System {
     /// etcdctl 3.7, and that of Debian.
     Etcdctl,
@@ -44,6 +44,8 @@ enum System {
     Migration,
     /// A control plane and ZooKeeper's clients while the key space is full.
     Full,
+    /// Measures a control plane on Quorate and on etcd. It needs an optimised `--binary`.
+    Compare,
 }
 
 impl System {
@@ -57,6 +59,7 @@ impl System {
             Self::Kubernetes => (".", "TestKubernetesWithTLS"),
             Self::Migration => (".", "TestKubernetesMovesFromEtcdAndBack"),
             Self::Full => (".", "TestKubernetesAndZooKeeperWithAFullKeySpace"),
+            Self::Compare => (".", "TestKubernetesIsMeasuredOnQuorateAndEtcd"),
         }
     }
 
@@ -69,19 +72,23 @@ impl System {
             }
             Self::Patroni => vec![("POSTGRESQL_BIN", postgresql()?), ("PATRONI_HOME", patroni()?)],
             Self::Storage => Vec::new(),
-            Self::Kubernetes | Self::Full => kubernetes()?,
+            Self::Kubernetes | Self::Full | Self::Compare => kubernetes()?,
             Self::Migration => [kubernetes()?, etcd_tools()?].concat(),
         })
     }
 }
 
-/// Runs the systems that were named, or all of them, also after a failure.
+/// Runs the systems that were named, or all that check something, also after a failure.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let systems = if args.names.is_empty() { System::value_variants() } else { &args.names };
+    let mut systems = args.names.clone();
+    if systems.is_empty() {
+        systems.extend(System::value_variants().iter().filter(|it| **it != System::Compare));
+    }
+
     let mut report = Report::default();
     let mut result = Ok(());
     for system in systems {
-        let outcome = run_system(*system, args.binary.as_deref(), &mut report);
+        let outcome = run_system(system, args.binary.as_deref(), &mut report);
         if let Err(why) = &outcome {
             println!("{system:?}: {why:#}");
         }
@@ -120,28 +127,50 @@ fn kubernetes() -> Result<Vec<(&'static str, PathBuf)>> {
     Ok(vec![("KUBERNETES_BIN", conda("kubernetes-1.34", &packages)?)])
 }
 
-/// Installs packages of conda-forge, unless they are there, and returns the folder of the programs.
+/// Has `install` fill a folder, unless that has succeeded before with the same packages. An
+/// interrupted installation begins again.
+fn install_once(
+    home: &Path,
+    packages: &[&str],
+    install: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let record = home.join("packages.txt");
+    let list = packages.join(" ");
+    if fs::read_to_string(&record).is_ok_and(|installed| installed == list) {
+        return Ok(());
+    }
+
+    println!("installing {list} into {}", home.display());
+    if home.exists() {
+        fs::remove_dir_all(home)?;
+    }
+    install().with_context(|| format!("can't install {list}"))?;
+    Ok(fs::write(record, list)?)
+}
+
+/// Installs packages of conda-forge, and returns the folder of the programs.
 fn conda(name: &str, packages: &[&str]) -> Result<PathBuf> {
     let home = home(name);
-    if !home.join("bin").is_dir() {
+    install_once(&home, packages, || {
         step::require(step::has("micromamba"), "micromamba is needed to install it")?;
         let mut create = Command::new("micromamba");
-        create.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-        create.arg(&home).args(packages);
-        step::run(create)?;
-    }
+        create.args(["create", "--yes", "--quiet", "--override-channels"]);
+        create.args(["--channel", "conda-forge", "--prefix"]).arg(&home).args(packages);
+        step::run(create)
+    })?;
     Ok(home.join("bin"))
 }
 
 /// Installs Patroni for the system's Python, which a user without privileges can run, too.
 fn patroni() -> Result<PathBuf> {
     let home = home("patroni-4.1");
-    if !home.join("patroni").is_dir() {
+    let packages = ["patroni[etcd3,psycopg3]==4.1.5"];
+    install_once(&home, &packages, || {
         let mut pip = Command::new("python3");
         pip.args(["-m", "pip", "--python", "/usr/bin/python3", "install", "--quiet", "--target"]);
-        pip.arg(&home).arg("patroni[etcd3,psycopg3]==4.1.5").env("PIP_ROOT_USER_ACTION", "ignore");
-        step::run(pip)?;
-    }
+        pip.arg(&home).args(packages).env("PIP_ROOT_USER_ACTION", "ignore");
+        step::run(pip)
+    })?;
     Ok(home)
 }
 
@@ -150,4 +179,29 @@ fn postgresql() -> Result<PathBuf> {
     let folders = versions.map(|version| version.path().join("bin"));
     let newest = folders.filter(|folder| folder.join("initdb").is_file()).max();
     newest.context("PostgreSQL is missing: run `apt-get install postgresql`")
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::bail;
+
+    use super::*;
+
+    #[test]
+    fn only_a_finished_installation_of_the_same_packages_is_kept() {
+        let home = std::env::temp_dir().join(format!("quorate-tool-{}", std::process::id()));
+        let finish = || Ok(fs::create_dir(&home)?);
+        let fail_halfway = || {
+            fs::create_dir_all(home.join("bin"))?;
+            bail!("interrupted")
+        };
+
+        install_once(&home, &["tool=1"], fail_halfway).expect_err("it is interrupted");
+        install_once(&home, &["tool=1"], finish).expect("it begins again");
+        assert!(!home.join("bin").exists());
+
+        install_once(&home, &["tool=1"], fail_halfway).expect("it is installed already");
+        install_once(&home, &["tool=2"], fail_halfway).expect_err("another version is installed");
+        fs::remove_dir_all(&home).expect("the folder exists");
+    }
 }
