@@ -9,6 +9,8 @@
 //! Also here: [`State::force`], the only way for a test to put a counter near its end. Not here:
 //! checks of the results (the tests do that), and randomness from outside.
 
+mod keys;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -24,6 +26,7 @@ use rand_xoshiro::{
     rand_core::{RngCore, SeedableRng},
 };
 
+use self::keys::KeyGenerator;
 use crate::{
     Applied, Body, Caller, Command, Origin, OriginReply, SessionNews, Stamp, State, Subject,
     Verdict,
@@ -113,6 +116,8 @@ pub struct Generator {
     expiring_paths: Vec<String>,
     /// Zxids of recent changes, latest last.
     zxids: Vec<Zxid>,
+    /// `None` if there are no commands for the keys.
+    keys: Option<KeyGenerator>,
 }
 
 const NAMES: &[&str] = &["a", "b", "c", "d", "é"];
@@ -159,7 +164,13 @@ impl Generator {
             paths,
             expiring_paths: Vec::new(),
             zxids: vec![Zxid(0)],
+            keys: None,
         }
+    }
+
+    /// The same, but most commands are for the keys of etcd's API.
+    pub fn with_keys(seed: u64) -> Self {
+        Self { keys: Some(KeyGenerator::new(seed)), ..Self::new(seed) }
     }
 
     /// Returns the next entry. Sometimes there is a gap before it, a new term, or no command.
@@ -200,6 +211,11 @@ impl Generator {
 
     /// Returns the body of a random command.
     pub fn body(&mut self) -> Body {
+        if let Some(keys) = &mut self.keys
+            && self.rng.chance(75)
+        {
+            return keys.body(self.term);
+        }
         if self.sessions.len() < 2 {
             return self.open();
         }
@@ -245,8 +261,12 @@ impl Generator {
         Body::Config { servers, origin: self.origin() }
     }
 
-    /// Updates the known sessions and znodes from the result of an entry.
+    /// Updates the known sessions, znodes and keys from the result of an entry.
     pub fn learn(&mut self, applied: &Applied) {
+        if let Some(keys) = &mut self.keys {
+            keys.learn(applied);
+        }
+
         for change in &applied.changes {
             match change.kind {
                 EventKind::Created => self.paths.insert(Arc::clone(&change.path)),

@@ -10,8 +10,16 @@ use quorate_tree::{Command, State, generate::Generator, recipe::NoRecipes, snaps
 
 #[test]
 fn damaged_commands_are_refused_or_keep_the_invariants() {
+    damage_commands(Generator::new(5));
+}
+
+#[test]
+fn damaged_commands_for_keys_are_refused_or_keep_the_invariants() {
+    damage_commands(Generator::with_keys(6));
+}
+
+fn damage_commands(mut generator: Generator) {
     let random = SimRandom::new(5);
-    let mut generator = Generator::new(5);
     let mut state = State::new();
     let mut applied = 0;
 
@@ -36,8 +44,16 @@ fn damaged_commands_are_refused_or_keep_the_invariants() {
 
 #[test]
 fn damaged_snapshots_are_refused() {
+    damage_snapshot(Generator::new(6));
+}
+
+#[test]
+fn damaged_snapshots_with_keys_are_refused() {
+    damage_snapshot(Generator::with_keys(6));
+}
+
+fn damage_snapshot(mut generator: Generator) {
     let random = SimRandom::new(6);
-    let mut generator = Generator::new(6);
     let mut state = State::new();
     for _ in 0..200 {
         let entry = generator.entry();
