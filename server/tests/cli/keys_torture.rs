@@ -1,7 +1,9 @@
 //! Real nodes are killed while clients write and read keys, and every operation is accounted for.
 //!
 //! Each write has a value of its own. The history then gives the order of all writes, so revisions
-//! decide linearizability without a search. Not here: leases and partitions (`server/sim`).
+//! decide linearizability without a search. Not here: partitions (`server/sim`).
+
+mod leases;
 
 use std::{
     cell::{Cell, RefCell},
