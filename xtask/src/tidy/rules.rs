@@ -21,6 +21,7 @@ const ALL: &[&str] = &[
     "quorate-model",
     "quorate-planner",
     "quorate-settings",
+    "quorate-keys",
     "quorate-tree",
     "quorate-proto",
     "quorate-jute",

@@ -1,7 +1,7 @@
 //! A small client of etcd's gRPC services on the simulated network.
 //!
-//! It repeats nothing, like etcd's own clients for writes. Every error means an unknown outcome, so
-//! errors aren't distinguished. Not here: deadlines, which are the caller's.
+//! It repeats nothing, like etcd's own clients for writes. Not here: deadlines, which are the
+//! caller's.
 
 use std::{
     convert::Infallible,
@@ -12,19 +12,46 @@ use std::{
 
 use bytes::{Buf, Bytes, BytesMut};
 use hyper::{
-    Request,
+    HeaderMap, Request,
     body::{Body, Frame, Incoming},
     client::conn::http2,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::{Message, Name};
-use quorate_etcd_proto::{FRAME_HEAD_BYTES, Format};
+use quorate_etcd_proto::{Code, FRAME_HEAD_BYTES, Format};
+use quorate_keys::Error;
 use tokio::{sync::mpsc, task::AbortHandle};
 
 use crate::cluster::{Cluster, ETCD_PORT};
 
 /// The requests of a stream that may wait for the connection. Further ones are dropped.
 const UNSENT_MAX: usize = 16;
+
+/// Why a call has no answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The node can't be reached, is unavailable, or has ended the call. A write may have happened.
+    Unknown,
+    /// The node has refused the request with this text, so nothing has happened.
+    Refused(String),
+}
+
+impl Failure {
+    /// Returns the failure in the headers or trailers of an answer.
+    fn of(headers: &HeaderMap) -> Option<Failure> {
+        let text = |name| headers.get(name)?.to_str().ok();
+        let code: u16 = text("grpc-status")?.parse().ok()?;
+        if code == Code::Unavailable as u16 {
+            return Some(Failure::Unknown);
+        }
+        (code != 0).then(|| Failure::Refused(text("grpc-message").unwrap_or_default().into()))
+    }
+
+    /// Whether this is a refusal with the text of `error`.
+    pub fn is(&self, error: Error) -> bool {
+        *self == Failure::Refused(error.to_string())
+    }
+}
 
 /// A connection to one node's etcd port.
 pub struct Connection {
@@ -43,16 +70,19 @@ impl Connection {
     }
 
     /// Begins a call of a method such as `KV/Put`, with its first request.
-    pub async fn begin(&mut self, method: &str, first: &impl Name) -> Option<Call> {
+    pub async fn begin(&mut self, method: &str, first: &impl Name) -> Result<Call, Failure> {
         let (requests, unsent) = mpsc::channel(UNSENT_MAX);
-        requests.try_send(Format::Grpc.encode(first)).ok()?;
+        requests.try_send(Format::Grpc.encode(first)).expect("a new channel has room");
         let request = Request::post(format!("http://node/etcdserverpb.{method}"))
             .header("content-type", "application/grpc")
             .body(Upload(unsent))
-            .ok()?;
+            .expect("the name of a method is a valid path");
 
-        let answers = self.sender.send_request(request).await.ok()?.into_body();
-        Some(Call { requests, answers, buffer: BytesMut::new() })
+        let response = self.sender.send_request(request).await.or(Err(Failure::Unknown))?;
+        match Failure::of(response.headers()) {
+            Some(failure) => Err(failure),
+            None => Ok(Call { requests, answers: response.into_body(), buffer: BytesMut::new() }),
+        }
     }
 
     /// Sends one request, and returns the first answer.
@@ -60,7 +90,7 @@ impl Connection {
         &mut self,
         method: &str,
         request: &impl Name,
-    ) -> Option<A> {
+    ) -> Result<A, Failure> {
         self.begin(method, request).await?.next().await
     }
 }
@@ -84,18 +114,23 @@ impl Call {
         let _ = self.requests.try_send(Format::Grpc.encode(request));
     }
 
-    /// Returns the next answer, or `None` if the call has ended. Cancel safe.
-    pub async fn next<A: Message + Default>(&mut self) -> Option<A> {
+    /// Returns the next answer. Cancel safe. Panics if the node sends a malformed one.
+    pub async fn next<A: Message + Default>(&mut self) -> Result<A, Failure> {
         loop {
             if let Some(mut length) = self.buffer.get(1..FRAME_HEAD_BYTES) {
                 let end = FRAME_HEAD_BYTES + length.get_u32() as usize;
                 if self.buffer.len() >= end {
-                    return A::decode(&self.buffer.split_to(end)[FRAME_HEAD_BYTES..]).ok();
+                    let message = self.buffer.split_to(end);
+                    return Ok(A::decode(&message[FRAME_HEAD_BYTES..]).expect("a valid answer"));
                 }
             }
 
-            let frame = poll_fn(|cx| Pin::new(&mut self.answers).poll_frame(cx)).await?.ok()?;
-            self.buffer.extend_from_slice(frame.data_ref()?);
+            let frame = poll_fn(|cx| Pin::new(&mut self.answers).poll_frame(cx)).await;
+            let frame = frame.and_then(Result::ok).ok_or(Failure::Unknown)?;
+            if let Some(failure) = frame.trailers_ref().and_then(Failure::of) {
+                return Err(failure);
+            }
+            self.buffer.extend_from_slice(frame.data_ref().ok_or(Failure::Unknown)?);
         }
     }
 }

@@ -1,48 +1,61 @@
 //! A simulation of etcd's API: the same nodes and faults as for znodes, with clients of keys.
 //!
 //! The clients use gRPC on the etcd port. After the faults, a write must succeed, all leases must
-//! end, and all nodes must have the same keys. Not here: compaction, so that the history at the end
-//! is complete, and transactions, which `core/keys` tests against a model.
+//! end, and all nodes must have the same keys. Not here: the options of requests, which `core/keys`
+//! tests against a model.
 
 mod checks;
 pub mod client;
+mod history;
+mod model;
+mod observations;
+pub mod requests;
 mod workload;
 
 use std::{
+    collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use quorate_etcd_proto::mvccpb::KeyValue;
+use quorate_keys::KeyRange;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 
 use self::{
-    checks::{Observations, Watched},
-    workload::Client,
+    observations::Observations,
+    workload::{Client, LEASED},
 };
-use crate::{
-    LIVENESS, OBSERVE_EVERY, Plan, Verdict, cluster::Cluster, faults, read_state, workload::World,
-};
+use crate::{LIVENESS, OBSERVE_EVERY, Plan, Verdict, cluster::Cluster, faults, workload::World};
 
-/// The clients besides the writers.
+/// The number of clients that hold leases.
 const HOLDERS: usize = 3;
-const WATCHERS: usize = 3;
+
+/// The number of clients that compact. Two of them also get in each other's way.
+const COMPACTORS: usize = 2;
 
 type Seen = Arc<Mutex<Observations>>;
 
+/// How often each case has occurred in a run, such as a conflict or a cancelled watch.
+pub type Cases = BTreeMap<&'static str, usize>;
+
 /// Runs one simulation in a runtime of its own.
 pub fn simulate(plan: &Plan) -> Verdict {
+    simulate_and_count(plan).0
+}
+
+/// The same, and also returns the cases that have occurred.
+pub fn simulate_and_count(plan: &Plan) -> (Verdict, Cases) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime without I/O needs nothing of the system").block_on(run(plan))
 }
 
-async fn run(plan: &Plan) -> Verdict {
+async fn run(plan: &Plan) -> (Verdict, Cases) {
     let cluster = Arc::new(Cluster::new(plan.seed, plan.nodes()));
     let world = Arc::new(World {
         cluster: cluster.clone(),
@@ -53,42 +66,41 @@ async fn run(plan: &Plan) -> Verdict {
     });
     let seen = Seen::default();
 
-    let restarting = async {
+    let observing = async {
         loop {
             sleep(OBSERVE_EVERY).await;
+            seen.lock().history.update(&cluster);
             cluster.restart_exited().await;
         }
     };
-    let history = tokio::select! { biased;
-        history = load(&world, &seen, plan) => history,
-        never = restarting => never,
+    let recovery = tokio::select! { biased;
+        recovery = load(&world, &seen, plan) => recovery,
+        never = observing => never,
     };
 
-    let seen = seen.lock();
-    let mut violations = match &history {
-        Ok(history) => checks::check(&seen, history),
-        Err(message) => vec![format!("recovery: {message}")],
-    };
+    let mut seen = seen.lock();
+    seen.history.update(&cluster);
+    let mut violations = checks::check(&seen);
+    violations.extend(recovery.err().map(|message| format!("recovery: {message}")));
     violations.extend(cluster.complaints().iter().map(|text| format!("node_state: {text}")));
 
-    let history = history.unwrap_or_default();
     let mut trace = DefaultHasher::new();
-    history.hash(&mut trace);
+    seen.history.iter().for_each(|(_, revision)| revision.changes.hash(&mut trace));
     let faults = world.oracle.run(Vec::new()).faults;
+    let cases = seen.cases();
+    let counts: String = cases.iter().map(|(case, count)| format!("{count} {case}, ")).collect();
     let summary = format!(
-        "{} nodes, {} ops, {} changes, {} leases, {} watch items, {} faults",
+        "{} nodes, {} ops, {} revisions, {counts}{} faults",
         plan.nodes(),
-        seen.operations.len(),
-        history.len(),
-        seen.deadlines.len(),
-        seen.watches.values().map(Vec::len).sum::<usize>(),
+        seen.answered(),
+        seen.history.newest(),
         faults.len(),
     );
-    Verdict { violations, trace: trace.finish(), summary, faults }
+    (Verdict { violations, trace: trace.finish(), summary, faults }, cases)
 }
 
-/// Runs the clients under faults, removes the faults, and returns the history.
-async fn load(world: &Arc<World>, seen: &Seen, plan: &Plan) -> Result<Vec<KeyValue>, String> {
+/// Runs the clients under faults, removes the faults, and waits until everything has recovered.
+async fn load(world: &Arc<World>, seen: &Seen, plan: &Plan) -> Result<(), String> {
     let cluster = &world.cluster;
     cluster.begin().await?;
     (0..cluster.len()).for_each(|at| cluster.disk(at).set_lying(plan.lying_disks));
@@ -102,69 +114,60 @@ async fn load(world: &Arc<World>, seen: &Seen, plan: &Plan) -> Result<Vec<KeyVal
     for _ in 0..HOLDERS {
         workers.spawn(client().hold_leases());
     }
+    for _ in 0..COMPACTORS {
+        workers.spawn(client().compact());
+    }
+
+    // The last watch is idle while most revisions and compactions pass.
     let mut watchers = JoinSet::new();
-    for _ in 0..WATCHERS {
-        watchers.spawn(client().watch());
+    for range in [KeyRange::all(), KeyRange::all(), KeyRange::prefix(LEASED.as_bytes())] {
+        watchers.spawn(client().watch(range));
     }
 
     let faults = tokio::spawn(faults::run(world.clone(), plan.mix, plan.workers));
     let longest = Instant::now() + Duration::from_millis(60 * plan.ops as u64);
-    while seen.lock().operations.len() < plan.ops && Instant::now() < longest {
+    while seen.lock().answered() < plan.ops && Instant::now() < longest {
         sleep(Duration::from_millis(50)).await;
     }
     world.stop.store(true, Ordering::Relaxed);
-    let _ = faults.await;
+    let injected = faults.await;
 
+    // The checks need every call, so the workers finish even if the nodes don't recover.
     cluster.heal();
-    cluster.start_all().await?;
+    let started = cluster.start_all().await;
     workers.join_all().await;
+    injected.map_err(|panic| panic.to_string())?;
+    started?;
 
-    let mut last = client();
-    let writing = async {
-        for attempt in 0.. {
-            if last.put("last".into(), format!("last-{attempt}").into(), 0).await {
-                break;
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
-    };
-    timeout(LIVENESS, writing).await.or(Err("no write succeeds after everything was healed"))?;
-
+    let written = timeout(LIVENESS, client().write_once()).await;
+    written.or(Err("no write succeeds after everything was healed"))?;
     wait_until_settled(cluster, seen).await
 }
 
 /// Waits until all leases have ended, all nodes have the same keys, and the watchers have reached
-/// them. Returns the history.
-async fn wait_until_settled(cluster: &Cluster, seen: &Seen) -> Result<Vec<KeyValue>, String> {
+/// them.
+async fn wait_until_settled(cluster: &Cluster, seen: &Seen) -> Result<(), String> {
     let deadline = Instant::now() + LIVENESS;
     loop {
-        let mut all = Vec::new();
-        for (_, active) in cluster.alive() {
-            all.extend(read_state(&active.handle, |state| state.keys().clone()).await);
-        }
+        let nodes = cluster.alive().into_iter();
+        let all: Vec<_> = nodes.map(|(_, node)| node.handle.newest_view().keys().clone()).collect();
+        let needed: Vec<_> = seen.lock().watchers.values().map(|it| it.next_revision()).collect();
 
         let is_settled = all.len() == cluster.len()
-            && all.iter().all(|keys| keys.leases().len() == 0 && keys.digest() == all[0].digest());
-        let is_late = Instant::now() >= deadline;
-        // Watchers that never arrive are reported by the checks, with what they have missed.
-        if is_settled && (is_late || have_reached(&seen.lock(), all[0].revision())) {
-            let changes = all[0].changes_from(1).map_err(|error| error.to_string())?;
-            return Ok(changes.map(|change| (&change.version).into()).collect());
+            && all.iter().all(|keys| keys.leases().len() == 0 && keys.digest() == all[0].digest())
+            && needed.iter().all(|next| *next > all[0].revision());
+        if is_settled {
+            return Ok(());
         }
-        if is_late {
+
+        if Instant::now() >= deadline {
             let states: Vec<_> =
                 all.iter().map(|keys| (keys.revision(), keys.leases().len())).collect();
-            return Err(format!("the nodes differ or keep leases; (revision, leases): {states:?}"));
+            return Err(format!(
+                "nodes differ, leases remain or watchers lag; the nodes have (revision, leases) \
+                 {states:?}, and the watchers need {needed:?}"
+            ));
         }
         sleep(Duration::from_millis(100)).await;
     }
-}
-
-fn have_reached(seen: &Observations, revision: i64) -> bool {
-    let has_reached = |watched: &&Vec<Watched>| match watched.last() {
-        Some(Watched::Event(change, _)) => change.mod_revision >= revision,
-        Some(Watched::Progress(reported)) => *reported >= revision,
-        None => false,
-    };
-    seen.watches.values().filter(has_reached).count() == WATCHERS
 }
