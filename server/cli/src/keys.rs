@@ -5,6 +5,7 @@
 //! (`server/tools`), and etcd's users, which `etcdctl` manages.
 
 mod connection;
+mod etcd;
 mod export;
 mod reading;
 mod watch;
@@ -23,7 +24,8 @@ use quorate_etcd_proto::{
 use quorate_keys::{KeyRange, LeaseId, Revision};
 use serde_json::{Value, json};
 
-pub use connection::{COMPACTED, Connection, EXISTS, EtcdAccess, revision_of};
+pub use connection::{COMPACTED, Connection, EXISTS, revision_of};
+pub use etcd::EtcdAccess;
 pub use reading::{Pages, Watch};
 
 use crate::{

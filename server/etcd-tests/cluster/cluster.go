@@ -42,10 +42,12 @@ type Options struct {
 	Nodes int
 	// ProgressInterval is the time between progress notifications; 0 keeps the default.
 	ProgressInterval time.Duration
-	// TLS makes Quorate require client certificates. The client "admin" has all permissions.
+	// TLS makes the nodes require client certificates. In Quorate, "admin" has all permissions.
 	TLS bool
-	// Settings are further settings of Quorate, as KEY=VALUE.
+	// Settings are further settings of Quorate, as KEY=VALUE. Etcd ignores them.
 	Settings []string
+	// EtcdConfig is added to the configuration file of etcd.
+	EtcdConfig string
 	// Data is an existing data directory for the only node of etcd.
 	Data string
 }
@@ -67,14 +69,22 @@ func Etcd(t T, options Options) *Cluster {
 	if options.Data != "" {
 		c.Nodes[0].data = options.Data
 	}
+	if options.TLS {
+		c.createCertificates()
+	}
 
 	var members []string
 	for number, node := range c.Nodes {
 		members = append(members, fmt.Sprintf("node%d=http://%s", number, node.peer))
 	}
 	for number, node := range c.Nodes {
-		config := fmt.Sprintf(etcdConfig, number, node.data, node.Address, node.peer,
+		config := fmt.Sprintf(etcdConfig, number, node.data, c.URL(node), node.peer,
 			strings.Join(members, ","), options.ProgressInterval.Nanoseconds())
+		if options.TLS {
+			config += fmt.Sprintf(etcdTLSConfig, c.Certificates, number+1)
+		}
+		config += options.EtcdConfig
+
 		file := filepath.Join(t.TempDir(), "etcd.yaml")
 		Check(t, os.WriteFile(file, []byte(config), 0o600))
 
@@ -88,14 +98,21 @@ func Etcd(t T, options Options) *Cluster {
 
 const etcdConfig = `name: node%[1]d
 data-dir: %[2]s
-listen-client-urls: http://%[3]s
-advertise-client-urls: http://%[3]s
+listen-client-urls: %[3]s
+advertise-client-urls: %[3]s
 listen-peer-urls: http://%[4]s
 initial-advertise-peer-urls: http://%[4]s
 initial-cluster: %[5]s
 watch-progress-notify-interval: %[6]d
 enable-grpc-gateway: true
 log-level: error
+`
+
+const etcdTLSConfig = `client-transport-security:
+  cert-file: %[1]s/node-%[2]d-client.crt
+  key-file: %[1]s/node-%[2]d-client.key
+  trusted-ca-file: %[1]s/client-ca.crt
+  client-cert-auth: true
 `
 
 func newCluster(t T, nodes int) *Cluster {

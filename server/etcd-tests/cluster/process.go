@@ -161,6 +161,11 @@ func (p *Process) IsRunning() bool {
 	}
 }
 
+// Signal sends a signal, and doesn't wait for its effect.
+func (p *Process) Signal(signal syscall.Signal) {
+	_ = p.command.Process.Signal(signal)
+}
+
 // Kill sends SIGKILL, and waits for the exit.
 func (p *Process) Kill() {
 	_ = p.command.Process.Kill()
@@ -169,7 +174,7 @@ func (p *Process) Kill() {
 
 // Stop sends SIGTERM, and waits for the exit. After the Deadline it kills the process.
 func (p *Process) Stop() {
-	_ = p.command.Process.Signal(syscall.SIGTERM)
+	p.Signal(syscall.SIGTERM)
 	select {
 	case <-p.exited:
 	case <-time.After(Deadline):

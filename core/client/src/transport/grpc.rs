@@ -100,6 +100,14 @@ pub async fn dial(
     let is_private = connector.is_encrypted() || is_local(&host);
     let endpoint =
         Endpoint::from_shared(format!("http://{authority}")).map_err(|error| describe(&error))?;
+
+    // The connector does TLS, so only the requests name it. Without that scheme, a server written
+    // in Go, such as etcd, ignores the client's certificate.
+    let endpoint = if connector.is_encrypted() {
+        endpoint.origin(format!("https://{authority}").parse().map_err(|error| describe(&error))?)
+    } else {
+        endpoint
+    };
     let endpoint = match timeout {
         Some(timeout) => endpoint.timeout(timeout),
         None => endpoint,

@@ -79,6 +79,7 @@ pub struct Tls {
     server_name: Option<String>,
     /// Whether the CAs that browsers trust are used if `ca` is not set.
     has_public_cas: bool,
+    offers_http2: bool,
 }
 
 /// Shows files, never bytes: one of them is a private key.
@@ -143,6 +144,12 @@ impl Tls {
         self
     }
 
+    /// Offers HTTP/2 by ALPN. Other servers of gRPC, such as etcd, expect HTTP/1.1 without that.
+    pub fn offer_http2(mut self) -> Self {
+        self.offers_http2 = true;
+        self
+    }
+
     /// Distinguishes this program's certificate from others, without reading it; empty without one.
     pub(crate) fn certificate_name(&self) -> String {
         match &self.cert {
@@ -204,7 +211,7 @@ impl Tls {
             .with_safe_default_protocol_versions()
             .expect("ring has every default version")
             .with_root_certificates(roots);
-        let config = match (&self.cert, &self.key) {
+        let mut config = match (&self.cert, &self.key) {
             (None, None) => config.with_no_client_auth(),
             (Some(cert_from), Some(key_from)) => {
                 let cert_name = cert_from.name("the certificate");
@@ -234,6 +241,10 @@ impl Tls {
                 ));
             }
         };
+
+        if self.offers_http2 {
+            config.alpn_protocols = vec![b"h2".to_vec()];
+        }
         Ok(config)
     }
 }

@@ -1,17 +1,19 @@
 //! [`Connection`]: a small client of etcd's API, for a node of Quorate or for etcd itself.
 //!
-//! Not here: retries. A write whose answer is lost may have happened, so only the user can repeat
-//! it.
+//! Not here: choosing a server of etcd (`etcd.rs`), and retries. A write whose answer is lost may
+//! have happened, so only the user can repeat it.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
-use clap::Args;
 use futures::Stream;
 use http::uri::PathAndQuery;
 use prost::Message;
 use quorate_client::{
     hosts::{self, Target},
-    tls::{self, Tls},
+    tls,
     transport::{Connect, Node, Tcp},
 };
 use quorate_etcd_proto::etcdserverpb::{
@@ -36,30 +38,19 @@ pub const EXISTS: &str = "Exists";
 /// Number of leases that are asked for at the same time.
 const LEASES_AT_ONCE: usize = 64;
 
-/// How to connect to a genuine etcd.
-#[derive(Clone, Debug, Default, Args)]
-pub struct EtcdAccess {
-    /// TLS: the CA (PEM file) that signed etcd's certificates.
-    #[arg(long, value_name = "FILE")]
-    etcd_ca: Option<PathBuf>,
-    /// TLS: a client certificate (PEM file) for etcd.
-    #[arg(long, value_name = "FILE", requires_all = ["etcd_ca", "etcd_key"])]
-    etcd_cert: Option<PathBuf>,
-    /// TLS: the private key of that certificate (PEM file).
-    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
-    etcd_key: Option<PathBuf>,
-    /// A user of etcd, with its password.
-    #[arg(long, value_name = "NAME:PASSWORD", env = "ETCDCTL_USER", hide_env_values = true)]
-    etcd_user: Option<String>,
+/// How often the token is renewed for one call. A new token can expire before it is used.
+const TOKEN_RENEWALS: usize = 3;
+
+/// One of etcd's users. Its token expires, by default after five minutes.
+struct Login {
+    user: AuthenticateRequest,
+    /// `None` while the server's authentication is off.
+    token: Mutex<Option<AsciiMetadataValue>>,
 }
 
-impl EtcdAccess {
-    fn tls(&self) -> Option<Tls> {
-        let tls = Tls::new().ca_file(self.etcd_ca.as_ref()?);
-        Some(match (&self.etcd_cert, &self.etcd_key) {
-            (Some(cert), Some(key)) => tls.cert_file(cert).key_file(key),
-            _ => tls,
-        })
+impl Login {
+    fn token(&self) -> MutexGuard<'_, Option<AsciiMetadataValue>> {
+        self.token.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -67,8 +58,7 @@ impl EtcdAccess {
 #[derive(Clone)]
 pub struct Connection {
     grpc: Grpc<Node>,
-    /// The token of one of etcd's users.
-    token: Option<AsciiMetadataValue>,
+    login: Option<Arc<Login>>,
     /// The address, if the server is a genuine etcd. Errors name it.
     etcd: Option<String>,
     timeout: Duration,
@@ -98,42 +88,32 @@ impl Connection {
         Ok(Self::over(node, None, globals.timeout()))
     }
 
-    /// Connects to the first of etcd's servers that answers. They are separated by commas.
-    ///
-    /// Errors: Unreachable, Denied; Usage for invalid addresses or files.
-    pub async fn to_etcd(globals: &Globals, servers: &str, access: &EtcdAccess) -> Outcome<Self> {
-        let tls = access.tls();
-        if tls.is_none() && servers.contains("https://") {
-            return Err(Failure::usage("https needs --etcd-ca, the CA of etcd's certificates"));
-        }
-
-        let connector = tls::connector(tls, Arc::new(Tcp))?;
-        let hosts = servers.split(',').map(etcd_address).collect::<Outcome<Vec<_>>>()?;
-        let (host, node) =
-            dial_any(&connector, &hosts, globals.timeout()).await.map_err(|tried| {
-                Failure::new(Exit::Unreachable, format!("etcd can't be reached: {tried}"))
-            })?;
-
-        let mut connection = Self::over(node, Some(host), globals.timeout());
-        if let Some(user) = &access.etcd_user {
-            connection.token = Some(connection.authenticate(user).await?);
-        }
-        Ok(connection)
-    }
-
-    fn over(node: Node, etcd: Option<String>, timeout: Duration) -> Self {
+    /// Uses an open connection. `etcd` is its address, if the server is a genuine etcd.
+    pub(super) fn over(node: Node, etcd: Option<String>, timeout: Duration) -> Self {
         let grpc = Grpc::new(node).max_decoding_message_size(usize::MAX);
-        Self { grpc, token: None, etcd, timeout }
+        Self { grpc, login: None, etcd, timeout }
     }
 
-    async fn authenticate(&self, user: &str) -> Outcome<AsciiMetadataValue> {
-        let form = || Failure::usage("--etcd-user has the form NAME:PASSWORD");
-        let (name, password) = user.split_once(':').ok_or_else(form)?;
+    /// Makes all further calls as one of etcd's users.
+    pub(super) async fn log_in(&mut self, user: AuthenticateRequest) -> Outcome {
+        let login = Login { user, token: Mutex::default() };
+        self.renew_token(&login).await?;
+        self.login = Some(Arc::new(login));
+        Ok(())
+    }
 
-        let request = AuthenticateRequest { name: name.into(), password: password.into() };
-        let answer: AuthenticateResponse =
-            self.call("/etcdserverpb.Auth/Authenticate", request).await?;
-        answer.token.parse().map_err(|_| Failure::failed("etcd has returned an invalid token"))
+    async fn renew_token(&self, login: &Login) -> Outcome {
+        let request = Request::new(login.user.clone());
+        let answer = self.call_once("/etcdserverpb.Auth/Authenticate", request).await;
+        *login.token() = match answer {
+            Ok(AuthenticateResponse { token, .. }) => {
+                Some(token.parse().map_err(|_| Failure::failed("etcd's token is invalid"))?)
+            }
+            // etcd's own clients go on without a token, too.
+            Err(status) if is_error(&status, Error::AuthNotEnabled) => None,
+            Err(status) => return Err(self.failure(status)),
+        };
+        Ok(())
     }
 
     /// The time limit for one answer.
@@ -143,15 +123,15 @@ impl Connection {
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("token", token.clone());
+        if let Some(token) = self.login.as_ref().and_then(|login| login.token().clone()) {
+            request.metadata_mut().insert("token", token);
         }
         request
     }
 
-    async fn ready(&self) -> Outcome<Grpc<Node>> {
+    async fn ready(&self) -> Result<Grpc<Node>, Status> {
         let mut grpc = self.grpc.clone();
-        grpc.ready().await.map_err(|error| self.failure(Status::from_error(error)))?;
+        grpc.ready().await.map_err(Status::from_error)?;
         Ok(grpc)
     }
 
@@ -160,17 +140,37 @@ impl Connection {
     /// Errors: the server's refusal; Unreachable.
     pub async fn call<Q, A>(&self, method: &'static str, message: Q) -> Outcome<A>
     where
+        Q: Message + Clone + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut renewals = 0;
+        loop {
+            let answer = self.call_once(method, self.request(message.clone())).await;
+            match (answer, &self.login) {
+                // A call with an expired token has had no effect, so it can be repeated.
+                (Err(status), Some(login))
+                    if is_error(&status, Error::InvalidToken) && renewals < TOKEN_RENEWALS =>
+                {
+                    renewals += 1;
+                    self.renew_token(login).await?;
+                }
+                (answer, _) => return answer.map_err(|status| self.failure(status)),
+            }
+        }
+    }
+
+    async fn call_once<Q, A>(&self, method: &'static str, request: Request<Q>) -> Result<A, Status>
+    where
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
         let path = PathAndQuery::from_static(method);
         let mut grpc = self.ready().await?;
-        let answer = grpc.unary(self.request(message), path, ProstCodec::default());
+        let answer = grpc.unary(request, path, ProstCodec::default());
 
         // The connection's own time limit ends with the headers of the answer.
         let answer = tokio::time::timeout(self.timeout, answer).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")));
-        Ok(answer.map_err(|status| self.failure(status))?.into_inner())
+        Ok(answer.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")))?.into_inner())
     }
 
     /// Opens a stream in both directions. It ends if the server loses its leader.
@@ -187,7 +187,8 @@ impl Connection {
         request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
 
         let path = PathAndQuery::from_static(method);
-        let answer = self.ready().await?.streaming(request, path, ProstCodec::default()).await;
+        let mut grpc = self.ready().await.map_err(|status| self.failure(status))?;
+        let answer = grpc.streaming(request, path, ProstCodec::default()).await;
         Ok(answer.map_err(|status| self.failure(status))?.into_inner())
     }
 
@@ -222,12 +223,16 @@ impl Connection {
 
     /// Converts an error of the server. etcd's texts are short, so the next step is added.
     pub(super) fn failure(&self, status: Status) -> Failure {
-        let is = |error: Error| status.message() == error.to_string();
+        let is = |error: Error| is_error(&status, error);
+        let is_too_large =
+            is(Error::RequestTooLarge) || status.message().contains("message larger than max");
         let is_denied = is(Error::UserEmpty) || is(Error::PermissionDenied);
         let (exit, name) = match status.code() {
             _ if is_denied || is(Error::AuthFailed) => (Some(Exit::Denied), None),
             _ if is(Error::Compacted) => (Some(Exit::NotFound), Some(COMPACTED)),
             _ if is(Error::UserExists) || is(Error::RoleExists) => (None, Some(EXISTS)),
+            _ if is(Error::KeyNotFound) => (Some(Exit::NotFound), None),
+            _ if is_too_large => (Some(Exit::Usage), None),
             Code::OutOfRange => (Some(Exit::Usage), None),
             Code::FailedPrecondition => (Some(Exit::Conflict), None),
             _ => (None, None),
@@ -235,11 +240,14 @@ impl Connection {
 
         let hint = match &self.etcd {
             Some(_) if is_denied => "; name a user with the role root by --etcd-user",
+            Some(_) if is_too_large => "; raise etcd's --max-request-bytes",
             Some(_) => "",
             None if is_denied => "; `quorate access grant` gives read-keys and write-keys",
-            None if is(Error::NotCapable) => "; upgrade all nodes first",
+            None if is(Error::NotCapable) => "; all members must be upgraded and running",
             None if is(Error::NoSpace) => "; delete keys and compact, or raise etcd.quota_bytes",
-            None if is(Error::RequestTooLarge) => "; the limit is the setting etcd.request_bytes",
+            None if is(Error::KeyNotFound) => "; --keep-lease needs a key that exists",
+            None if is(Error::Compacted) => "; only later revisions can be read",
+            None if is_too_large => "; the limit is the setting etcd.request_bytes",
             None if is(Error::TimedOut) => "; a write may still happen",
             None if status.code() == Code::Unimplemented => "; this node's version has no keys",
             None => "",
@@ -255,22 +263,14 @@ impl Connection {
     }
 }
 
+/// Whether the server has answered with this error. etcd's errors are known by their texts.
+fn is_error(status: &Status, error: Error) -> bool {
+    status.message() == error.to_string()
+}
+
 /// Returns the revision in the header of an answer.
 pub fn revision_of(header: Option<ResponseHeader>) -> Revision {
     header.map_or(0, |header| header.revision)
-}
-
-/// Returns `HOST:PORT` for an address as etcd's tools accept it.
-fn etcd_address(text: &str) -> Outcome<String> {
-    let address = text.trim().trim_start_matches("https://").trim_start_matches("http://");
-    let address = address.trim_end_matches('/');
-
-    let parsed = address.parse::<http::uri::Authority>().ok().filter(|it| !it.host().is_empty());
-    match parsed.as_ref().map(|parsed| (parsed.port_u16(), parsed.host())) {
-        Some((Some(_), _)) => Ok(address.to_owned()),
-        Some((None, host)) if host == address => Ok(format!("{host}:2379")),
-        _ => Err(Failure::usage(format!("{text:?} is no address of etcd; expected HOST:PORT"))),
-    }
 }
 
 /// Connects to the first host that answers. The error says why each one has failed.
@@ -287,20 +287,4 @@ async fn dial_any(
         }
     }
     Err(tried.join("; "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_are_accepted_as_etcds_tools_write_them() {
-        for text in ["e1:2379", "http://e1:2379", " https://e1:2379/", "e1"] {
-            assert_eq!(etcd_address(text).expect(text), "e1:2379");
-        }
-        assert_eq!(etcd_address("[::1]").expect("an address"), "[::1]:2379");
-        for wrong in ["", ":2379", "e1:port", "e1:2379/prefix", "e1:99999"] {
-            assert_eq!(etcd_address(wrong).expect_err(wrong).exit, Exit::Usage);
-        }
-    }
 }

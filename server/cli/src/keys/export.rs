@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use quorate_etcd_proto::{
     etcdserverpb::{
-        LeaseGrantRequest, LeaseGrantResponse, PutRequest, RequestOp, TxnRequest, TxnResponse,
-        request_op,
+        LeaseGrantRequest, LeaseGrantResponse, PutRequest, PutResponse, RequestOp, TxnRequest,
+        TxnResponse, request_op,
     },
     mvccpb::KeyValue,
 };
@@ -43,7 +43,11 @@ pub(super) async fn run(globals: &Globals, servers: &str, access: &EtcdAccess) -
     let (leased, plain): (Vec<_>, Vec<_>) = keys.into_iter().partition(|it| it.lease != 0);
 
     for batch in batches(&plain, BATCH_KEYS) {
-        put(&etcd, batch).await?;
+        match batch {
+            // A transaction around the largest key would be too large.
+            [version] => put(&etcd, version).await?,
+            _ => put_all(&etcd, batch).await?,
+        }
     }
 
     // Leases come last, so that little of their time passes here. Each of their keys gets a
@@ -54,7 +58,7 @@ pub(super) async fn run(globals: &Globals, servers: &str, access: &EtcdAccess) -
         if let Some(ttl) = ungranted.remove(&version.lease) {
             grant(&etcd, version.lease, ttl).await?;
         }
-        match put(&etcd, std::slice::from_ref(version)).await {
+        match put(&etcd, version).await {
             Ok(()) => exported += 1,
             // The lease has ended in etcd, as it would have here.
             Err(failure) if failure.exit == Exit::NotFound => {}
@@ -102,11 +106,22 @@ async fn grant(etcd: &Connection, id: i64, ttl: i64) -> Outcome {
     etcd.call::<_, LeaseGrantResponse>("/etcdserverpb.Lease/LeaseGrant", request).await.map(drop)
 }
 
-async fn put(etcd: &Connection, versions: &[KeyValue]) -> Outcome {
-    let operation = |version: &KeyValue| {
-        let KeyValue { key, value, lease, .. } = version.clone();
-        let put = PutRequest { key, value, lease, ..PutRequest::default() };
-        RequestOp { request: Some(request_op::Request::RequestPut(put)) }
+fn put_request(version: &KeyValue) -> PutRequest {
+    let KeyValue { key, value, lease, .. } = version.clone();
+    PutRequest { key, value, lease, ..PutRequest::default() }
+}
+
+async fn put(etcd: &Connection, version: &KeyValue) -> Outcome {
+    let answer = etcd.call::<_, PutResponse>("/etcdserverpb.KV/Put", put_request(version)).await;
+    answer.map(drop).map_err(|failure| {
+        let key = String::from_utf8_lossy(&version.key);
+        Failure::new(failure.exit, format!("the key {key:?} can't be written: {failure}"))
+    })
+}
+
+async fn put_all(etcd: &Connection, versions: &[KeyValue]) -> Outcome {
+    let operation = |version| RequestOp {
+        request: Some(request_op::Request::RequestPut(put_request(version))),
     };
 
     let txn =

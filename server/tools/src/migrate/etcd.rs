@@ -21,7 +21,7 @@ use clap::ArgGroup;
 use quorate_cli::{
     Globals,
     exit::{Exit, Failure, Outcome},
-    keys::{Connection, EtcdAccess},
+    keys::{COMPACTED, Connection, EtcdAccess},
 };
 use quorate_etcd_proto::{
     etcdserverpb::{StatusRequest, StatusResponse},
@@ -134,7 +134,7 @@ async fn copy_once(migration: &Migration) -> Outcome {
     Ok(())
 }
 
-/// Copies and follows, also through failures of nodes on either side.
+/// Copies and follows, also through failures of nodes on either side and compactions of the source.
 async fn follow(globals: &Globals, args: &EtcdArgs, mut migration: Migration) -> Outcome {
     let output = globals.output();
     let mut node = 0;
@@ -145,7 +145,7 @@ async fn follow(globals: &Globals, args: &EtcdArgs, mut migration: Migration) ->
             migration.catch_up(revision, i64::MAX).await
         };
         match following.await {
-            Err(failure) if failure.exit == Exit::Unreachable => {
+            Err(failure) if failure.exit == Exit::Unreachable || failure.name == COMPACTED => {
                 output.remark(&format!("Connecting again: {failure}."));
             }
             ended => return ended.map(drop),
@@ -164,6 +164,11 @@ async fn follow(globals: &Globals, args: &EtcdArgs, mut migration: Migration) ->
 
 async fn verify(migration: &Migration) -> Outcome {
     let (revision, _) = migration.target.revision_and_count().await?;
+
+    // Both sides are empty at the first revision, so a comparison there would always succeed.
+    if revision == 1 && migration.source.revision_and_count().await?.0 > 1 {
+        return Err(conflict("nothing has been copied yet; run --copy"));
+    }
     migration.require_equal(revision).await?;
     migration.show_target().await
 }

@@ -43,7 +43,7 @@ pub(super) async fn copy(source: &Connection, target: &Connection) -> Outcome<Op
 async fn change(
     target: &Connection,
     method: &'static str,
-    request: impl prost::Message + 'static,
+    request: impl prost::Message + Clone + 'static,
 ) -> Outcome {
     match target.call::<_, ()>(method, request).await {
         Err(failure) if failure.name == EXISTS => Ok(()),
