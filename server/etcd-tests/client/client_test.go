@@ -39,6 +39,7 @@ func TestGoClient(t *testing.T) {
 		{"a lease expires unless it is kept alive", expireLease},
 		{"a watch gets progress and fragments", getProgressAndFragments},
 		{"a lease and a watch survive the leader", surviveLeader},
+		{"no write fails during a rolling restart", restartWithoutFailures},
 		{"a node without a majority ends calls that require a leader", requireLeader},
 	} {
 		if !t.Run(test.name, func(t *testing.T) { test.run(t, cluster.Context(t), c) }) {
