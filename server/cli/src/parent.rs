@@ -22,7 +22,12 @@ pub fn die_with_parent() -> Outcome {
 ///
 /// Errors: Failed if the parent has exited already.
 pub(crate) fn signal_on_parent_exit(signal: Signal) -> Outcome {
-    rustix::process::set_parent_process_death_signal(parent().map(|_| signal))
+    // Another starter may have set a signal of its own, which stays.
+    if parent().is_none() {
+        return Ok(());
+    }
+
+    rustix::process::set_parent_process_death_signal(Some(signal))
         .map_err(|error| Failure::failed(error.to_string()))?;
     // The parent may have exited before the call above.
     if parent_is_gone() {
