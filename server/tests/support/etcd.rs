@@ -26,6 +26,11 @@ pub struct Messages(Lines<BufReader<TcpStream>>);
 impl Etcd {
     /// Sends a request, without waiting for the answer.
     pub async fn send(&self, path: &str, request: Value) -> Result<Messages> {
+        self.send_with("", path, request).await
+    }
+
+    /// The same with further headers, each of which ends with a line break.
+    pub async fn send_with(&self, headers: &str, path: &str, request: Value) -> Result<Messages> {
         let body = request.to_string();
         let length = body.len();
         // With HTTP/1.0 the answer is not cut into chunks.
@@ -33,7 +38,7 @@ impl Etcd {
             format!("POST /v3/{path} HTTP/1.0\r\nhost: {}\r\ncontent-length: {length}", self.0);
 
         let mut stream = TcpStream::connect(&self.0).await?;
-        stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await?;
+        stream.write_all(format!("{head}\r\n{headers}\r\n{body}").as_bytes()).await?;
         Ok(Messages(BufReader::new(stream).lines()))
     }
 

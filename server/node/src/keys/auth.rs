@@ -14,7 +14,10 @@ use base64::{
 use quorate_common::auth::{self, of_credential};
 use quorate_keys::{Caller, Error, PasswordHash, Users};
 use quorate_model::Identity;
-use quorate_tree::{ADMINISTRATOR, View, access::named};
+use quorate_tree::{
+    ADMINISTRATOR, View,
+    access::{ETCD, named},
+};
 use ring::{hmac, pbkdf2};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
@@ -73,6 +76,13 @@ pub(super) fn caller(
         caller.identities.push(Identity::new(ADMINISTRATOR, ""));
     }
     Ok(caller)
+}
+
+/// Returns the identities by which the audit log names a caller, with that of its user.
+pub(super) fn identities_for_audit(caller: &Caller) -> Vec<Identity> {
+    let identities = named(&caller.identities.as_slice().into());
+    let proved = identities.iter().filter(|identity| identity.scheme != ADMINISTRATOR).cloned();
+    proved.chain(caller.user.iter().map(|name| Identity::new(ETCD, name))).collect()
 }
 
 /// Adds what a credential proves to the caller. Returns `None` if it is invalid.

@@ -25,7 +25,7 @@ use tonic::body::Body;
 
 use super::{LOG_TARGET, auth, backend::NodeBackend};
 use crate::{
-    cluster::admin::{guard::log_call, service::status},
+    cluster::admin::{guard::log_call_of, service::status},
     node::NodeContext,
 };
 
@@ -77,7 +77,13 @@ impl Peer for Client {
             1.. if method == "Authenticate" => Some(Code::AuthFailed),
             _ => return,
         };
-        log_call(&self.context, &self.connection, None, &format!("etcd/{method}"), ("", refused));
+
+        let identities = match call.caller {
+            Some(caller) => auth::identities_for_audit(caller),
+            None => self.connection.identities().unwrap_or_default(),
+        };
+        let action = format!("etcd/{method}");
+        log_call_of(&self.context, &self.connection, &identities, &action, ("", refused));
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
 
 use http::{HeaderMap, Request, Response};
 use quorate_common::{audit, auth::Caller, error::RequestError};
-use quorate_model::{Code, Zxid, access::Permission};
+use quorate_model::{Code, Identity, Zxid, access::Permission};
 use tonic::body::Body;
 
 use super::{
@@ -125,17 +125,23 @@ pub fn log_call(
     caller: &Caller,
     sender: Option<&Requester>,
     call: &str,
+    result: (&str, Option<Code>),
+) {
+    let identities = match sender {
+        Some(sender) => sender.identities.clone(),
+        None => caller.identities().unwrap_or_default().into(),
+    };
+    log_call_of(context, caller, &identities, call, result);
+}
+
+/// The same for a sender with these identities.
+pub(crate) fn log_call_of(
+    context: &NodeContext,
+    caller: &Caller,
+    identities: &[Identity],
+    call: &str,
     (about, refused): (&str, Option<Code>),
 ) {
-    let connection;
-    let identities = match sender {
-        Some(sender) => &*sender.identities,
-        None => {
-            connection = caller.identities().unwrap_or_default();
-            &connection
-        }
-    };
-
     let event = match refused {
         Some(Code::NoAuth) => audit::Event::Denied,
         Some(Code::AuthFailed) => audit::Event::AuthFailed,
