@@ -10,6 +10,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_keys::{Error, LeaseId};
+use quorate_raft as raft;
 use quorate_tree::{command::encode_body, keys::KeyCommand};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -111,9 +112,14 @@ impl Leases {
 
         let is_confirmed = self.deadlines.term() == Some(term)
             && handle.leadership().borrow().term == term
-            && handle.quorum_ack_age().is_some_and(|age| age < handle.longest_election());
+            && has_quorum(handle);
         is_confirmed.then_some(answers)
     }
+}
+
+/// Returns whether a quorum has acknowledged this leader so recently that there is no other one.
+fn has_quorum(handle: &raft::Handle) -> bool {
+    handle.quorum_ack_age().is_some_and(|age| age < handle.longest_election())
 }
 
 impl KeyService {
@@ -154,7 +160,8 @@ pub(super) async fn relay(backend: Arc<NodeBackend>, mut queue: mpsc::Receiver<W
     }
 }
 
-/// Ends leases while this node leads.
+/// Ends leases while this node leads. Without a quorum no client can renew its lease, so a leader
+/// that gets its quorum back begins like a new one.
 pub(super) async fn expire(backend: Arc<NodeBackend>) {
     let Leases { consensus: Consensus { handle, stamper, .. }, deadlines, .. } = &backend.leases;
     let mut leadership = handle.leadership();
@@ -166,15 +173,17 @@ pub(super) async fn expire(backend: Arc<NodeBackend>) {
         let now = *leadership.borrow_and_update();
         let term = now.term;
 
-        if !now.is_leader {
+        if !now.is_leader || !has_quorum(handle) {
             if is_leading {
                 deadlines.follow();
             }
         } else if deadlines.term() != Some(term) {
             let deadlines = deadlines.clone();
             read_state(handle, move |state| deadlines.lead(term, state.keys())).await;
-        } else if deadlines.check() && handle.read_index().await.is_ok() {
-            let leases = deadlines.begin_expiry();
+        } else if deadlines.check() {
+            // If the round fails, the next turn finds out whether there is still a quorum.
+            let round = timeout(handle.longest_election(), handle.read_index()).await;
+            let leases = if let Ok(Ok(_)) = round { deadlines.begin_expiry() } else { Vec::new() };
             if !leases.is_empty() {
                 propose(handle, stamper, term, &body(KeyCommand::Expire { term, leases }));
             }
