@@ -65,6 +65,7 @@ pub(crate) enum List {
     Rows(Rows),
     Versions { versions: Arc<[Version]>, keys_only: bool },
     Events { changes: Arc<[Change]>, with_previous: bool },
+    Keys(Arc<[Version]>),
 }
 
 impl List {
@@ -88,6 +89,10 @@ impl List {
                     version: changes[at].version.clone(),
                     previous: changes[at].previous.clone().filter(|_| with_previous),
                 }))
+            }
+            List::Keys(versions) => {
+                let versions = versions.clone();
+                Box::new((0..versions.len()).map(move |at| Item::Key(versions[at].clone())))
             }
         }
     }

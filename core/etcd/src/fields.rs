@@ -21,6 +21,7 @@ const LENGTH_DELIMITED: u8 = 2;
 pub(crate) enum Item {
     Row { version: Version, keys_only: bool },
     Event { version: Version, previous: Option<Version> },
+    Key(Version),
 }
 
 impl Item {
@@ -34,6 +35,7 @@ impl Item {
                     + nested_len(version_len(version, false))
                     + previous.unwrap_or(0)
             }
+            Item::Key(version) => version.key().len(),
         }
     }
 }
@@ -115,6 +117,12 @@ impl Writer<'_> {
         }
         if self.is_json {
             self.name(field);
+        }
+        self.unnamed_bytes(field, bytes);
+    }
+
+    fn unnamed_bytes(&mut self, field: Field, bytes: &[u8]) {
+        if self.is_json {
             write!(self.out, "\"{}\",", STANDARD.encode(bytes)).expect("a vector grows");
         } else {
             put_head(self.out, field, bytes.len());
@@ -170,19 +178,25 @@ impl Writer<'_> {
 
     /// Appends an element of a repeated field.
     pub(crate) fn element(&mut self, field: Field, item: &Item) {
-        self.unnamed(field, item.encoded_len(), |writer| match item {
-            Item::Row { version, keys_only } => writer.version_fields(version, *keys_only),
-            Item::Event { version, previous } => {
-                writer.scalar(
-                    (1, "type"),
-                    version.is_deletion().into(),
-                    format_args!("\"DELETE\""),
-                );
-                writer.version((2, "kv"), version);
-                if let Some(previous) = previous {
-                    writer.version((3, "prev_kv"), previous);
-                }
+        let length = item.encoded_len();
+        match item {
+            Item::Row { version, keys_only } => {
+                self.unnamed(field, length, |writer| writer.version_fields(version, *keys_only));
             }
-        });
+            Item::Event { version, previous } => {
+                self.unnamed(field, length, |writer| {
+                    writer.event_fields(version, previous.as_ref())
+                });
+            }
+            Item::Key(version) => self.unnamed_bytes(field, version.key()),
+        }
+    }
+
+    fn event_fields(&mut self, version: &Version, previous: Option<&Version>) {
+        self.scalar((1, "type"), version.is_deletion().into(), format_args!("\"DELETE\""));
+        self.version((2, "kv"), version);
+        if let Some(previous) = previous {
+            self.version((3, "prev_kv"), previous);
+        }
     }
 }

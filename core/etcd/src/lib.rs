@@ -13,7 +13,7 @@ mod wire;
 
 pub use answer::{Answer, Step};
 pub use quorate::migration;
-pub use responses::{Events, RangeEnd, event_len};
+pub use responses::{Events, LeaseState, RangeEnd, event_len};
 pub use status::{Code, Status};
 pub use wire::{FRAME_HEAD_BYTES, Format, from_json, to_json};
 

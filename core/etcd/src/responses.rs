@@ -1,4 +1,4 @@
-//! The fields of the answers that contain keys: those of the service KV, and events.
+//! The fields of the answers that contain keys: those of the service KV, events, and a lease.
 //!
 //! Tests compare them with the generated messages. Not here: how they are cut into pieces
 //! (`answer.rs`).
@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_keys::{Change, Response, TxnResult, Version};
+use quorate_keys::{Change, LeaseId, Response, TxnResult, Version};
 
 use crate::{
     Answer, Format, answer::List, etcdserverpb::ResponseHeader, fields::Item, mvccpb::KeyValue,
@@ -47,6 +47,17 @@ impl Answer {
                     answer.fields().signed((4, "count"), end.count);
                 }
             });
+        })
+    }
+
+    /// Returns a `LeaseTimeToLiveResponse`.
+    pub fn time_to_live(format: Format, header: &ResponseHeader, lease: LeaseState) -> Answer {
+        Answer::build(format, |answer| {
+            answer.fields().header(header);
+            answer.fields().signed((2, "ID"), lease.id);
+            answer.fields().signed((3, "TTL"), lease.seconds_left);
+            answer.fields().signed((4, "grantedTTL"), lease.granted_ttl);
+            answer.list((5, "keys"), List::Keys(lease.keys.into()));
         })
     }
 
@@ -98,6 +109,19 @@ pub struct Events {
     pub with_previous: bool,
     /// Whether the next message continues this one.
     pub fragment: bool,
+}
+
+/// What a client learns about a lease.
+#[derive(Debug)]
+pub struct LeaseState {
+    /// Its id.
+    pub id: LeaseId,
+    /// The time until it ends; -1 if it doesn't exist.
+    pub seconds_left: i64,
+    /// The seconds that a keep-alive gives it.
+    pub granted_ttl: i64,
+    /// The versions whose keys are listed.
+    pub keys: Vec<Version>,
 }
 
 /// What only the last part of a streamed range has.

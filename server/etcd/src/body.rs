@@ -5,12 +5,13 @@
 use std::{
     convert::Infallible,
     fmt::Write,
+    mem,
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header::CONTENT_TYPE};
 use hyper::body::{Frame, SizeHint};
 use prost::{Message, Name};
@@ -29,6 +30,9 @@ pub(crate) const VIEW_HELD_MAX: Duration = Duration::from_secs(600);
 
 /// How long such a client may read nothing at all.
 const STALLED_MAX: Duration = Duration::from_secs(30);
+
+/// The size of the messages that a [`Batch`] sends together.
+const BATCH_BYTES: usize = 32 << 10;
 
 /// The body of an answer of the [`Service`](crate::Service).
 pub struct Body {
@@ -200,5 +204,57 @@ impl Sink {
             }
             yield_now().await;
         }
+    }
+}
+
+/// Joins the small messages of a stream, so that many of them need one frame and one system call.
+pub(crate) struct Batch {
+    sink: Sink,
+    waiting: BytesMut,
+}
+
+impl Batch {
+    pub(crate) fn new(sink: Sink) -> Batch {
+        Batch { sink, waiting: BytesMut::new() }
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        self.sink.format
+    }
+
+    pub(crate) async fn add<M: Message + Name>(&mut self, message: &M) -> Result<(), Status> {
+        self.add_bytes(self.sink.format.encode(message)).await
+    }
+
+    /// Adds an answer of any size, and lets other tasks run between its pieces.
+    pub(crate) async fn add_answer(&mut self, mut answer: Answer) -> Result<(), Status> {
+        loop {
+            match answer.step()? {
+                Step::Measuring => {}
+                Step::Piece(bytes) => self.add_bytes(bytes).await?,
+                Step::Last(bytes) => return self.add_bytes(bytes).await,
+            }
+            yield_now().await;
+        }
+    }
+
+    async fn add_bytes(&mut self, bytes: Bytes) -> Result<(), Status> {
+        if self.waiting.len() + bytes.len() > BATCH_BYTES {
+            self.flush().await?;
+        }
+        if bytes.len() > BATCH_BYTES {
+            return self.sink.send_bytes(bytes).await;
+        }
+
+        self.waiting.extend_from_slice(&bytes);
+        Ok(())
+    }
+
+    /// Sends what was added.
+    pub(crate) async fn flush(&mut self) -> Result<(), Status> {
+        if self.waiting.is_empty() {
+            return Ok(());
+        }
+        self.sink.send_bytes(mem::take(&mut self.waiting).freeze()).await
     }
 }

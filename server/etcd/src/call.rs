@@ -167,6 +167,14 @@ impl Call {
         }
     }
 
+    /// Runs a part of the call that may never end by itself, unless the node drains.
+    pub(crate) async fn until_draining<T>(
+        &self,
+        work: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        self.shared.draining.run_until_cancelled(work).await.ok_or(Error::Stopped)?
+    }
+
     /// Reports the call to the node.
     pub(crate) fn report(&self, code: Code) {
         self.peer.finished(&Finished {

@@ -45,9 +45,13 @@ const CLOSE_DEADLINE: Duration = Duration::from_secs(1);
 /// them at once.
 const STREAMS_MAX: u32 = 10_000;
 
-/// Unread bytes of one call and of one connection. A usual request never waits for the window.
-const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+/// Unread bytes of one call. A usual request never waits for this window.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+
+/// Unread bytes of one connection. The library closes a connection that has one small unread frame
+/// for each 512 bytes of this window. That must be several times as many as the keep-alives that
+/// fit into the window of a stream.
+const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 
 /// The headers of one request, which may include a JWT.
 const HEADERS_BYTES_MAX: u32 = 64 << 10;
@@ -66,31 +70,41 @@ impl Service {
     }
 
     async fn serve_boxed(&self, mut io: Box<dyn Io>, peer: Arc<dyn Peer>) {
-        let closing = &self.shared.closing;
+        let _open = self.shared.connections.token();
         let mut start = [0; HTTP2_START.len()];
         let reading = timeout(START_DEADLINE, io.read_exact(&mut start));
-        let Some(Ok(Ok(_))) = closing.run_until_cancelled(reading).await else { return };
+        let Some(Ok(Ok(_))) = self.shared.draining.run_until_cancelled(reading).await else {
+            return;
+        };
 
         let is_http2 = start == *HTTP2_START;
         let filter = is_http2.then(AuthorityFilter::new);
         let io = TokioIo::new(Connection { io, unread: start.to_vec(), filter });
         let answer = Answering { service: self.clone(), peer };
 
-        // An error is caused by the client: it disconnected, was too slow, or didn't speak HTTP.
         if is_http2 {
-            let mut serving = pin!(http2_builder().serve_connection(io, answer));
-            if closing.run_until_cancelled(serving.as_mut()).await.is_none() {
-                serving.as_mut().graceful_shutdown();
-                let _ = timeout(CLOSE_DEADLINE, serving).await;
-            }
+            let serving = http2_builder().serve_connection(io, answer);
+            self.run_until_stopped(serving, |serving| serving.graceful_shutdown()).await;
         } else {
             let mut builder = http1::Builder::new();
             builder.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
-            let mut serving = pin!(builder.serve_connection(io, answer));
-            if closing.run_until_cancelled(serving.as_mut()).await.is_none() {
-                serving.as_mut().graceful_shutdown();
-                let _ = timeout(CLOSE_DEADLINE, serving).await;
-            }
+            let serving = builder.serve_connection(io, answer);
+            self.run_until_stopped(serving, |serving| serving.graceful_shutdown()).await;
+        }
+    }
+
+    /// Runs a connection. When the node drains, `shut_down` tells the client to make no more calls.
+    ///
+    /// Its errors are ignored: the client has disconnected, was too slow, or didn't speak HTTP.
+    async fn run_until_stopped<C: Future>(&self, serving: C, shut_down: fn(Pin<&mut C>)) {
+        let mut serving = pin!(serving);
+        if self.shared.draining.run_until_cancelled(serving.as_mut()).await.is_some() {
+            return;
+        }
+
+        shut_down(serving.as_mut());
+        if self.shared.closing.run_until_cancelled(serving.as_mut()).await.is_none() {
+            let _ = timeout(CLOSE_DEADLINE, serving).await;
         }
     }
 }

@@ -119,13 +119,28 @@ pub(crate) async fn txn(call: Call, request: pb::TxnRequest) -> Result<Answer, S
     let written = if txn.is_read_only() {
         txn.validate()?;
         let (keys, rights) = view(&call, serializable).await?;
-        keys.read_txn(&txn, &rights)?
+        read_txn(keys, txn, rights).await?
     } else {
         size?;
         call.write(Write::Txn(txn)).await?
     };
     let (revision, result) = txn_result(written)?;
     answer(&call, revision, Response::Txn(result)).await
+}
+
+/// Runs a transaction that only reads; on another thread if its compares may walk many keys.
+async fn read_txn(keys: Keys, txn: Txn, rights: Rights) -> Result<Written, Error> {
+    if !compares_ranges(&txn) {
+        return keys.read_txn(&txn, &rights);
+    }
+    spawn_blocking(move || keys.read_txn(&txn, &rights)).await.or(Err(Error::Stopped))?
+}
+
+fn compares_ranges(txn: &Txn) -> bool {
+    let mut operations = txn.success.iter().chain(&txn.failure);
+    txn.compares.iter().any(|compare| !compare.range.is_single())
+        || operations
+            .any(|operation| matches!(operation, Operation::Txn(nested) if compares_ranges(nested)))
 }
 
 pub(crate) fn txn_result(written: Written) -> Result<(Revision, TxnResult), Status> {

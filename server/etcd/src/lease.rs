@@ -6,11 +6,11 @@
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesOrdered};
 use quorate_etcd_proto::{
-    Status,
+    Answer, LeaseState, Status,
     etcdserverpb::{
         LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
         LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
-        LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+        LeaseStatus, LeaseTimeToLiveRequest,
     },
 };
 use quorate_keys::{Error, KeyRange, Keys, LeaseId, Outcome, Rights, Write};
@@ -77,24 +77,25 @@ async fn renew(call: &Call, id: LeaseId) -> Result<LeaseKeepAliveResponse, Error
 pub(crate) async fn time_to_live(
     call: Call,
     request: LeaseTimeToLiveRequest,
-) -> Result<LeaseTimeToLiveResponse, Status> {
+) -> Result<Answer, Status> {
     let id = request.id;
     let (keys, rights) = call.latest().await?;
     if request.keys {
         check_keys(&keys, id, &rights, Rights::check_read).await?;
     }
 
-    let header = Some(call.header(keys.revision()));
-    let unknown = LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
-    let Some(lease) = keys.lease(id) else { return Ok(unknown) };
-    let Some(ttl) = call.backend().time_to_live(id).await? else { return Ok(unknown) };
-
-    let attached = lease
-        .keys()
-        .take_while(|_| request.keys)
-        .map(|version| Bytes::copy_from_slice(version.key()))
-        .collect();
-    Ok(LeaseTimeToLiveResponse { ttl, granted_ttl: lease.ttl(), keys: attached, ..unknown })
+    let mut state = LeaseState { id, seconds_left: -1, granted_ttl: 0, keys: Vec::new() };
+    if let Some(lease) = keys.lease(id)
+        && let Some(seconds_left) = call.backend().time_to_live(id).await?
+    {
+        state.seconds_left = seconds_left;
+        state.granted_ttl = lease.ttl();
+        for version in lease.keys().take_while(|_| request.keys) {
+            state.keys.push(version.clone());
+            consume_budget().await;
+        }
+    }
+    Ok(Answer::time_to_live(call.format, &call.header(keys.revision()), state))
 }
 
 pub(crate) async fn list(call: Call, _: LeaseLeasesRequest) -> Result<LeaseLeasesResponse, Status> {

@@ -24,7 +24,7 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use backend::{
     Alarm, AlarmKind, Backend, Finished, Identity, Member, NodeStatus, Peer, Pending,
@@ -61,6 +61,9 @@ struct Shared {
     backend: Arc<dyn Backend>,
     options: Options,
     closing: CancellationToken,
+    /// Fires in [`Service::drain`], and with `closing`.
+    draining: CancellationToken,
+    connections: TaskTracker,
     hub: Arc<hub::Hub>,
 }
 
@@ -68,7 +71,20 @@ impl Service {
     /// Returns the services. When `closing` fires, open calls end with `server stopped`.
     pub fn new(backend: Arc<dyn Backend>, options: Options, closing: CancellationToken) -> Service {
         let hub = hub::Hub::new(backend.clone());
-        Service { shared: Arc::new(Shared { backend, options, closing, hub }) }
+        let draining = closing.child_token();
+        let connections = TaskTracker::new();
+        let shared = Shared { backend, options, closing, draining, connections, hub };
+        Service { shared: Arc::new(shared) }
+    }
+
+    /// Sends the clients to other nodes, and waits until their connections have ended. Open writes
+    /// and reads are answered. Streams and waits for a lock end with `server stopped`.
+    ///
+    /// The caller limits the wait, which a client that reads nothing would prolong.
+    pub async fn drain(&self) {
+        self.shared.draining.cancel();
+        self.shared.connections.close();
+        self.shared.connections.wait().await;
     }
 
     /// Returns the number of watches, for the metrics.

@@ -165,7 +165,7 @@ async fn compete(
     let (entered, entry) = oneshot::channel();
     let (won, outcome) = oneshot::channel::<()>();
     let owner = call.clone();
-    tokio::spawn(async move {
+    let keeper = tokio::spawn(async move {
         let candidate = enter(&owner, name, lease, value).await;
         let _ = entered.send(candidate.clone());
         if let (Ok(candidate), Err(_)) = (candidate, outcome.await) {
@@ -175,9 +175,19 @@ async fn compete(
     });
 
     let candidate = entry.await.or(Err(Error::Stopped))??;
-    let revision = wait_for_turn(call, &range, &candidate).await?;
-    let _ = won.send(());
-    Ok(revision.map(|revision| (candidate, revision)))
+    match call.until_draining(wait_for_turn(call, &range, &candidate)).await {
+        Ok(revision) => {
+            let _ = won.send(());
+            Ok(revision.map(|revision| (candidate, revision)))
+        }
+        // The key goes first. Otherwise the client could win with it through another node, and
+        // then lose it.
+        Err(status) => {
+            drop(won);
+            let _ = keeper.await;
+            Err(status)
+        }
+    }
 }
 
 /// Creates a candidate's key. An existing one keeps its place, and gets the new value.

@@ -70,7 +70,7 @@ const ROUTES: &[Route] = routes! {
         "LeaseGrant" ["lease/grant"] => unary(lease::grant),
         "LeaseRevoke" ["lease/revoke", "kv/lease/revoke"] => unary(lease::revoke),
         "LeaseKeepAlive" ["lease/keepalive"] => duplex(lease::keep_alive),
-        "LeaseTimeToLive" ["lease/timetolive", "kv/lease/timetolive"] => unary(lease::time_to_live),
+        "LeaseTimeToLive" ["lease/timetolive", "kv/lease/timetolive"] => direct(lease::time_to_live),
         "LeaseLeases" ["lease/leases", "kv/lease/leases"] => unary(lease::list),
     }
     "etcdserverpb.Cluster" {
@@ -260,11 +260,13 @@ async fn streamed<Q, F>(
     method: fn(Call, Q, Sink) -> F,
 ) -> Answered
 where
-    Q: Message + Name + Default,
+    Q: Message + Name + Default + 'static,
     F: Future<Output = Result<(), Status>> + Send + 'static,
 {
     let request = requests.only().await?;
-    Ok(spawn(call.clone(), |sink| method(call, request, sink)))
+    Ok(spawn(call.clone(), |sink| async move {
+        call.until_draining(method(call.clone(), request, sink)).await
+    }))
 }
 
 /// Runs a method with a stream in each direction.
@@ -276,7 +278,9 @@ async fn duplex<F>(
 where
     F: Future<Output = Result<(), Status>> + Send + 'static,
 {
-    Ok(spawn(call.clone(), |sink| method(call, requests, sink.without_deadline())))
+    Ok(spawn(call.clone(), |sink| async move {
+        call.until_draining(method(call.clone(), requests, sink.without_deadline())).await
+    }))
 }
 
 async fn refused(_: Call, _: Requests, text: &'static str) -> Answered {

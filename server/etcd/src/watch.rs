@@ -22,7 +22,12 @@ use tokio::{
     time::{Instant, Interval, MissedTickBehavior, interval_at},
 };
 
-use crate::{body::Sink, call::Call, hub::Subscription, requests::Requests};
+use crate::{
+    body::{Batch, Sink},
+    call::Call,
+    hub::Subscription,
+    requests::Requests,
+};
 
 /// A watch's turn ends with the first complete revision that brings its events to this size.
 const TURN_BYTES: usize = 1 << 20;
@@ -59,7 +64,8 @@ struct Watch {
 
 struct Stream {
     call: Call,
-    sink: Sink,
+    /// Flushed after each round.
+    output: Batch,
     subscription: Subscription,
     watches: BTreeMap<i64, Watch>,
     /// The watches that may have events to send, and the revision at which to look for them.
@@ -77,7 +83,7 @@ pub(crate) async fn serve(call: Call, mut requests: Requests, sink: Sink) -> Res
     let mut stream = Stream {
         subscription: call.shared.hub.subscribe(),
         call,
-        sink,
+        output: Batch::new(sink),
         watches: BTreeMap::new(),
         behind: BTreeMap::new(),
         next_id: 0,
@@ -100,6 +106,7 @@ pub(crate) async fn serve(call: Call, mut requests: Requests, sink: Sink) -> Res
             () = ready(()), if !stream.behind.is_empty() => yield_now().await,
         }
         stream.run_round().await?;
+        stream.output.flush().await?;
     }
 }
 
@@ -145,7 +152,7 @@ impl Stream {
             Ok(id) => id,
             Err(cancel_reason) => {
                 let refusal = WatchResponse { canceled: true, cancel_reason, ..created };
-                return self.sink.send(&refusal).await;
+                return self.output.add(&refusal).await;
             }
         };
 
@@ -166,7 +173,7 @@ impl Stream {
         self.subscription.add(id, range);
         self.behind.insert(id, start);
 
-        self.sink.send(&WatchResponse { watch_id: id, ..created }).await?;
+        self.output.add(&WatchResponse { watch_id: id, ..created }).await?;
         if start < boundary { self.cancel_compacted(id, boundary).await } else { Ok(()) }
     }
 
@@ -225,7 +232,7 @@ impl Stream {
             return Ok(());
         }
         let response = self.response(self.call.backend().keys().revision(), id);
-        self.sink.send(&WatchResponse { canceled: true, cancel_reason, ..response }).await
+        self.output.add(&WatchResponse { canceled: true, cancel_reason, ..response }).await
     }
 
     async fn cancel_compacted(
@@ -235,7 +242,7 @@ impl Stream {
     ) -> Result<(), Status> {
         self.remove(id);
         let response = self.response(0, id);
-        self.sink.send(&WatchResponse { canceled: true, compact_revision, ..response }).await
+        self.output.add(&WatchResponse { canceled: true, compact_revision, ..response }).await
     }
 
     /// Cancels those of the watches whose range the caller may no longer read.
@@ -319,7 +326,7 @@ impl Stream {
                 with_previous: watch.with_previous,
                 fragment: !later.is_empty(),
             };
-            self.sink.send_answer(Answer::events(self.sink.format, &header, events)).await?;
+            self.output.add_answer(Answer::events(self.output.format(), &header, events)).await?;
             rest = later;
         }
         Ok(())
@@ -333,7 +340,7 @@ impl Stream {
             let starts = self.watches.values().map(|watch| watch.progress_from);
             self.requested_progress = starts.max().filter(|start| *start > revision);
             if self.requested_progress.is_none() {
-                self.sink.send(&self.response(revision, NO_WATCH)).await?;
+                self.output.add(&self.response(revision, NO_WATCH)).await?;
             } else {
                 self.subscription.wake();
             }
@@ -350,7 +357,7 @@ impl Stream {
             }
         }
         for id in idle {
-            self.sink.send(&self.response(revision, id)).await?;
+            self.output.add(&self.response(revision, id)).await?;
         }
         Ok(())
     }

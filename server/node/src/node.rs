@@ -70,6 +70,9 @@ use identity::{Identity, IdentityStore, set_aside};
 /// no other node can take it over.
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
+/// The time for the open calls of etcd's clients when the node drains.
+const LAST_CALLS_MAX: Duration = Duration::from_secs(3);
+
 /// Why a node does not start, or stops by itself; one sentence with the next step.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -290,6 +293,10 @@ impl Node {
                 })
                 .await;
             }
+
+            // etcd's clients don't repeat writes, and an answer needs the peers until it is sent.
+            let limit = deadline.min(Instant::now() + LAST_CALLS_MAX);
+            let _ = timeout_at(limit, active.keys.drain()).await;
 
             self.context.closing.cancel();
             // Each connection is notified and closes itself; wait for them, but not beyond the

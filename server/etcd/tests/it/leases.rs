@@ -39,3 +39,16 @@ async fn a_lease_lists_its_keys_until_it_ends() {
     node.revoke(7).await;
     assert_eq!(ask().await.ttl, -1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_keep_alives_is_answered() {
+    let node = Node::start().await;
+    let mut stream = node.open("etcdserverpb.Lease/LeaseKeepAlive", &[]).await;
+    for id in 0..50_000 {
+        stream.send(&LeaseKeepAliveRequest { id });
+    }
+
+    for id in 0..50_000 {
+        assert_eq!(stream.next::<LeaseKeepAliveResponse>().await.unwrap().id, id);
+    }
+}

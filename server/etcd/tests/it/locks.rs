@@ -1,6 +1,11 @@
 //! The services Lock and Election.
 
-use quorate_etcd_proto::{v3electionpb::*, v3lockpb::*};
+use quorate_etcd::Backend;
+use quorate_etcd_proto::{
+    etcdserverpb::{PutRequest, PutResponse},
+    v3electionpb::*,
+    v3lockpb::*,
+};
 
 use crate::client::{Node, OpenCall, PATIENCE, bytes};
 
@@ -63,4 +68,29 @@ async fn an_observer_sees_each_leader_and_each_value() {
         assert_eq!(observer.next::<LeaderResponse>().await.unwrap().kv.unwrap().value, value);
     }
     assert!(observer.is_silent().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_draining_node_answers_open_writes_and_sends_waiters_away_without_their_keys() {
+    let node = Node::start().await;
+    lock(&node, 1).await.next::<LockResponse>().await.unwrap();
+    let mut waiter = lock(&node, 2).await;
+    let mut put = node.open("etcdserverpb.KV/Put", &[]).await;
+    assert!(put.is_silent().await);
+
+    let service = node.service.clone();
+    let drained = tokio::spawn(async move { service.drain().await });
+    assert_eq!(waiter.end().await, (14, "etcdserver: server stopped".into()));
+    assert!(node.backend.keys().get(b"l/2").is_none());
+    assert!(node.backend.keys().get(b"l/1").is_some());
+
+    assert!(put.is_silent().await);
+    assert!(!drained.is_finished());
+    put.send(&PutRequest { key: bytes("late"), ..Default::default() });
+    put.close();
+    put.next::<PutResponse>().await.unwrap();
+    assert_eq!(put.end().await.0, 0);
+
+    drop((waiter, put));
+    tokio::time::timeout(PATIENCE, drained).await.unwrap().unwrap();
 }

@@ -132,6 +132,11 @@ impl KeyService {
         (Self { service: Service::new(own(), limits, closing), backend }, tasks)
     }
 
+    /// Answers the open calls of the etcd port, and sends its clients to other nodes.
+    pub(crate) async fn drain(&self) {
+        self.service.drain().await;
+    }
+
     /// Returns the keys without a protocol. The caller checks limits and the permissions of reads.
     pub fn backend(&self) -> Arc<dyn Backend> {
         self.backend.clone()
