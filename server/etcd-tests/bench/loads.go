@@ -145,20 +145,24 @@ func (s *system) fanOut() float64 {
 }
 
 func (s *system) listPages() float64 {
-	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(objectsPrefix))
 	return float64(*objects) * s.rate(1, func(ctx context.Context, _ int) error {
-		var revision int64
-		for start := objectsPrefix; ; {
-			page, err := s.client.Get(ctx, start, end, clientv3.WithLimit(500), clientv3.WithRev(revision))
-			if err != nil || !page.More {
-				return err
-			}
-			if revision == 0 {
-				revision = page.Header.Revision
-			}
-			start = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
-		}
+		return listInPages(ctx, s.client)
 	})
+}
+
+func listInPages(ctx context.Context, client *clientv3.Client) error {
+	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(objectsPrefix))
+	var revision int64
+	for start := objectsPrefix; ; {
+		page, err := client.Get(ctx, start, end, clientv3.WithLimit(500), clientv3.WithRev(revision))
+		if err != nil || !page.More {
+			return err
+		}
+		if revision == 0 {
+			revision = page.Header.Revision
+		}
+		start = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
+	}
 }
 
 func (s *system) listWhole() float64 {
@@ -187,7 +191,13 @@ func (s *system) megabytes(name string) float64 {
 	return kibibytes * 1024 / 1e6
 }
 
+// memory is measured after the node has read all objects, because etcd maps them only then, and
+// after a rest in which both systems return what they no longer need.
 func (s *system) memory() float64 {
+	s.inParallel(1, func(ctx context.Context, _ int) error {
+		return listInPages(ctx, s.Client(s.Nodes[0]))
+	})
+	time.Sleep(10 * time.Second)
 	return s.megabytes("VmRSS")
 }
 
