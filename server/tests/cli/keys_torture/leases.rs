@@ -30,38 +30,40 @@ use crate::{
     support::{eventually, until},
 };
 
-/// The TTL of the leases that are kept alive: the shortest one.
-const KEPT: Duration = Duration::from_secs(2);
+/// The TTL of all leases: the shortest one.
+const TTL: Duration = Duration::from_secs(2);
 
-/// The TTL of abandoned leases. When one has ended, the others have depended on their renewals.
-const ABANDONED: Duration = Duration::from_secs(3);
+/// The pause between two renewals of the holder that begins at each node, in ms.
+const PAUSES_MS: [u64; NODES] = [50, 200, 700];
 
-/// The pause of each holder between two renewals, in ms.
-const PAUSES_MS: [u64; 3] = [50, 650, 1_500];
-
-/// A client that goes to the next node after each call.
+/// A client that goes to the next node when a call has failed.
 struct Client<'a> {
     endpoints: &'a [String],
-    calls: usize,
+    node: usize,
 }
 
 impl Client<'_> {
     async fn call<Q, A>(&mut self, method: &'static str, request: Q) -> Outcome<A>
     where
-        Q: Message + 'static,
+        Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
-        self.calls += 1;
-        let endpoint = &self.endpoints[self.calls % NODES];
+        let endpoint = &self.endpoints[self.node];
         let cli =
             Cli::parse_from(["quorate", "--endpoints", endpoint, "--timeout", "1s", "version"]);
-        Connection::to_cluster(&cli.globals, 0).await?.call(method, request).await
+        let call =
+            async { Connection::to_cluster(&cli.globals, 0).await?.call(method, request).await };
+        call.await.inspect_err(|_| self.change_node())
+    }
+
+    fn change_node(&mut self) {
+        self.node = (self.node + 1) % NODES;
     }
 
     /// Grants a lease with two keys. Returns its id, and the time until which it must exist.
-    async fn grant(&mut self, ttl: Duration) -> Outcome<(LeaseId, Instant)> {
-        let deadline = Instant::now() + ttl;
-        let request = LeaseGrantRequest { id: 0, ttl: ttl.as_secs() as i64 };
+    async fn grant(&mut self) -> Outcome<(LeaseId, Instant)> {
+        let deadline = Instant::now() + TTL;
+        let request = LeaseGrantRequest { id: 0, ttl: TTL.as_secs() as i64 };
         let LeaseGrantResponse { id, .. } =
             self.call("/etcdserverpb.Lease/LeaseGrant", request).await?;
 
@@ -93,20 +95,21 @@ impl Client<'_> {
             return Ok(false);
         }
 
-        *deadline = sent + KEPT;
+        *deadline = sent + TTL;
         self.has_keys(id).await
     }
 
     /// Returns the position of the leader among the endpoints.
     async fn leader(&mut self) -> usize {
         until("a node leads", async || {
+            self.change_node();
             let status = self.call("/etcdserverpb.Maintenance/Status", StatusRequest {}).await;
             status.is_ok_and(|status: StatusResponse| {
                 status.header.is_some_and(|header| header.member_id == status.leader)
             })
         })
         .await;
-        self.calls % NODES
+        self.node
     }
 }
 
@@ -120,7 +123,7 @@ async fn hold(mut client: Client<'_>, pause: Duration, renewals: &Cell<usize>, o
     let mut held = None;
     while !over.get() {
         let Some((id, deadline)) = &mut held else {
-            held = client.grant(KEPT).await.ok();
+            held = client.grant().await.ok();
             sleep(Duration::from_millis(20)).await;
             continue;
         };
@@ -149,11 +152,12 @@ enum Fault {
     KillAll,
 }
 
-/// Abandons a lease, causes a fault, and waits until that lease has ended.
+/// Abandons a lease, causes a fault, and waits until that lease has ended. The holders' leases
+/// then exist only because of their renewals.
 async fn outlast(fault: Fault, cluster: &mut Cluster, client: &mut Client<'_>) -> Result<()> {
     let mut granted = None;
     until("a lease is granted", async || {
-        granted = client.grant(ABANDONED).await.ok();
+        granted = client.grant().await.ok();
         granted.is_some()
     })
     .await;
@@ -166,6 +170,7 @@ async fn outlast(fault: Fault, cluster: &mut Cluster, client: &mut Client<'_>) -
         Fault::KillAll => cluster.kill_all()?,
     }
     cluster.restart_killed()?;
+    client.change_node();
 
     until("the lease ends", async || matches!(client.has_keys(id).await, Ok(false))).await;
     assert_not_early(id, deadline);
@@ -179,20 +184,23 @@ async fn no_lease_ends_before_its_deadline_and_abandoned_ones_end_with_their_key
     let dir = tempfile::tempdir()?;
     let mut cluster = Cluster::start(Path::new(BINARY), dir.path()).await?;
     let endpoints: Vec<String> = (0..NODES).map(|node| cluster.endpoint(node)).collect();
-    let client = |calls| Client { endpoints: &endpoints, calls };
+    let client = |node| Client { endpoints: &endpoints, node };
     let renewals = PAUSES_MS.map(|_| Cell::new(0));
     let over = Cell::new(false);
 
-    let all_renew = async || {
+    let all_renew = async |times| {
         renewals.iter().for_each(|count| count.set(0));
-        until("all holders renew", async || renewals.iter().all(|count| count.get() > 0)).await;
+        until("all holders renew", async || renewals.iter().all(|count| count.get() >= times))
+            .await;
     };
     let faults = async {
-        all_renew().await;
-        for fault in [Fault::StopLeader, Fault::KillLeader, Fault::KillAll] {
+        for fault in [Fault::KillLeader, Fault::KillAll, Fault::StopLeader] {
+            all_renew(1).await;
             outlast(fault, &mut cluster, &mut client(0)).await?;
-            all_renew().await;
         }
+
+        // The holders must still be there to notice it if the former leader ends their leases.
+        all_renew(2).await;
         anyhow::Ok(())
     };
     let ending_faults = async {
