@@ -4,11 +4,15 @@
 #[path = "../support/etcd.rs"]
 mod gateway;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use futures::future::try_join_all;
-use quorate_client::Client;
+use futures::{
+    TryStreamExt,
+    future::{join_all, try_join_all},
+};
+use quorate_client::{Client, State, admin::Admin};
+use quorate_keys::{Caller, Operation, PutRequest, Txn, Write};
 use quorate_server::{
     cluster::{numbers::numbers, status::status},
     leader::read_state,
@@ -105,6 +109,22 @@ async fn a_renewed_lease_survives_a_failover_and_another_one_ends() -> Result<()
     etcd.wait_until_deleted("kept").await
 }
 
+#[tokio::test]
+async fn time_without_a_majority_does_not_count_for_a_lease() -> Result<()> {
+    let (mut cluster, leader, follower) = three_nodes().await?;
+    let etcd = etcd(&cluster, leader)?;
+    let other = (follower + 1) % 3;
+    cluster.stop(other).await;
+    etcd.lease(1, 4, "kept").await?;
+
+    cluster.stop(follower).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    cluster.restart(follower).await?;
+
+    assert_eq!(eventually(async || etcd.keep_alive(1).await).await?, 4);
+    etcd.wait_until_deleted("kept").await
+}
+
 /// etcd's issue 18667.
 #[tokio::test]
 async fn a_compacted_read_in_a_transaction_fails_on_all_nodes() -> Result<()> {
@@ -184,6 +204,63 @@ async fn a_full_key_space_refuses_no_znode_and_recovers_by_itself() -> Result<()
     etcd.call("kv/deleterange", json!({"key": "AA==", "range_end": "AA=="})).await?;
     eventually(async || etcd.put("more", &value).await).await?;
     assert!(etcd.call("maintenance/alarm", json!({})).await?["alarms"].is_null());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_large_list_and_a_long_delete_expire_no_session() -> Result<()> {
+    const SESSION: Duration = Duration::from_secs(3);
+    let (cluster, _, follower) = three_nodes().await?;
+    let backend = active(&cluster, follower)?.keys.backend();
+    for batch in 0..200 {
+        let put = |number| PutRequest {
+            key: format!("k{batch}/{number}").into(),
+            ..PutRequest::default()
+        };
+        let success = (0..100).map(put).map(Operation::Put).collect();
+        backend.write(Caller::default(), Write::Txn(Txn { success, ..Txn::default() })).await?;
+    }
+    let client = Client::builder().timeout(SESSION).connect(&cluster.target_of(follower)).await?;
+    client.create("/held", "").ephemeral().await?;
+
+    let etcd = etcd(&cluster, follower)?;
+    let all = json!({"key": "aw==", "range_end": "bA=="});
+    let list = etcd.call("kv/range", all.clone()).await?;
+    assert_eq!(list["kvs"].as_array().map(Vec::len), Some(20_000));
+    assert_eq!(number(&etcd.call("kv/deleterange", all).await?["deleted"]), 20_000);
+
+    // A delete of many millions of keys occupies apply on all nodes for longer than the session.
+    let nodes = [active(&cluster, 0)?, active(&cluster, 1)?, active(&cluster, 2)?];
+    let occupy = |_: &_| std::thread::sleep(SESSION + Duration::from_secs(1));
+    let occupied = join_all(nodes.iter().map(|node| read_state(&node.handle, occupy)));
+    let (_, written) = tokio::join!(occupied, etcd.put("next", ""));
+    written?;
+
+    assert_eq!(client.ephemerals("/").await?, ["/held"]);
+    assert_eq!(client.state(), State::Connected);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_audit_log_names_the_user_who_was_refused() -> Result<()> {
+    let cluster = LocalCluster::start_with(1, with_port).await?;
+    let etcd = etcd(&cluster, 0)?;
+    etcd.call("auth/user/add", json!({"name": "root", "options": {"no_password": true}})).await?;
+    etcd.call("auth/user/grant", json!({"user": "root", "role": "root"})).await?;
+    etcd.call("auth/user/add", json!({"name": "ann", "password": "secret"})).await?;
+    etcd.call("auth/enable", json!({})).await?;
+
+    let answer =
+        etcd.call("auth/authenticate", json!({"name": "ann", "password": "secret"})).await?;
+    let token = answer["token"].as_str().context("no token")?;
+    let header = format!("authorization: {token}\r\n");
+    let mut refused = etcd.send_with(&header, "kv/put", json!({"key": "mine"})).await?;
+    assert_eq!(refused.next().await.unwrap_err().to_string(), "etcdserver: permission denied");
+
+    let operator = Admin::new(&cluster.target())?;
+    let log: Vec<String> = operator.audit(100, false).await?.try_collect().await?;
+    let entry = log.iter().find(|entry| entry.contains("etcd/Put")).context("no entry")?;
+    assert!(entry.contains("etcd:ann") && entry.contains("denied"), "{entry}");
     Ok(())
 }
 
