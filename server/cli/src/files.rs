@@ -13,17 +13,28 @@ use std::{
 
 use crate::exit::{Exit, Failure, Outcome};
 
+/// Reading ends here, because a pipe or a device may have no end. No value or recipe is this large.
+const READ_MIB_MAX: u64 = 256;
+
 /// Reads a whole file.
 ///
 /// Errors: Failed, naming the file.
 pub fn read(file: &Path) -> Outcome<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let whole = if file.as_os_str() == "-" {
-        io::stdin().read_to_end(&mut bytes).map(|_| bytes)
+    let source: Box<dyn Read> = if file.as_os_str() == "-" {
+        Box::new(io::stdin())
     } else {
-        fs::read(file)
+        Box::new(File::open(file).map_err(named(file))?)
     };
-    whole.map_err(named(file))
+
+    let limit = READ_MIB_MAX << 20;
+    let mut bytes = Vec::new();
+    if source.take(limit + 1).read_to_end(&mut bytes).map_err(named(file))? as u64 > limit {
+        let file = file.display();
+        return Err(Failure::failed(format!(
+            "{file} has more than {READ_MIB_MAX} MiB, which no cluster accepts; check its name"
+        )));
+    }
+    Ok(bytes)
 }
 
 fn named(file: &Path) -> impl Fn(io::Error) -> Failure {

@@ -56,6 +56,7 @@ fn keys_are_written_read_listed_and_deleted() {
     assert_eq!(run("key get /a/1").stdout, b"new");
     assert_eq!(run("key get /a/1 --revision 2").stdout, b"old");
 
+    assert_refused(run("key put /endless -f /dev/zero"), 1, "/dev/zero has more than 256 MiB");
     let file = dir.path().join("value");
     let binary: Vec<u8> = (0..1_500_000).map(|at| at as u8).collect();
     std::fs::write(&file, &binary).expect("a file");
