@@ -136,9 +136,9 @@ func (s *system) update() float64 {
 	}, clientv3.WithPrevKV())
 }
 
-func (s *system) fanOut() float64 {
+func (s *system) fanOut(writers int) float64 {
 	const watches = 300
-	return watches * s.watchedRate("/watched", watches, 1, func(ctx context.Context, _ int) error {
+	return watches * s.watchedRate("/watched", watches, writers, func(ctx context.Context, _ int) error {
 		_, err := s.client.Put(ctx, "/watched", object[:100])
 		return err
 	})

@@ -43,7 +43,8 @@ var rows = []row{
 	{"Put of 100 B, one at a time, calls/s", 1.2, false, func(s *system) float64 { return s.put(1) }},
 	{"Put of 100 B, 64 open, calls/s", 2, false, func(s *system) float64 { return s.put(64) }},
 	{"Kubernetes' update of 2 KB, 64 open, three watches, calls/s", 2.5, false, (*system).update},
-	{"300 watches of one key, events/s", 1.4, false, (*system).fanOut},
+	{"300 watches of one key, one Put at a time, events/s", 1.4, false, func(s *system) float64 { return s.fanOut(1) }},
+	{"300 watches of one key, 64 open, events/s", 1.4, false, func(s *system) float64 { return s.fanOut(64) }},
 	{"longest gap between writes when the leader is killed, ms", 0.25, true, (*system).gap},
 }
 
