@@ -195,15 +195,10 @@ impl Sink {
     }
 
     /// Sends the rest of an answer, and lets other tasks run between its pieces.
-    pub(crate) async fn send_answer(&self, mut answer: Answer) -> Result<(), Status> {
-        loop {
-            match answer.step()? {
-                Step::Measuring => {}
-                Step::Piece(bytes) => self.send_bytes(bytes).await?,
-                Step::Last(bytes) => return self.send_bytes(bytes).await,
-            }
-            yield_now().await;
-        }
+    pub(crate) async fn send_answer(&self, answer: Answer) -> Result<(), Status> {
+        let mut batch = Batch::new(self.clone());
+        batch.add_answer(answer).await?;
+        batch.flush().await
     }
 }
 
